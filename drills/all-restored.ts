@@ -1,5 +1,6 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { joinRepeatedly } from './load/joining.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 import { writeMany } from './load/write-many.ts';
 
 const regions = ['us', 'eu', 'ap'] as const;
@@ -9,15 +10,16 @@ export default drill('The databases of all regions are restored', {
   ...shopUnderLoad,
   prepare: (atoll) => Promise.all(regions.map((region) => atoll.takeSnapshot(region))),
   steps: {
-    'all regions write, and serve no clients': async (atoll) => {
+    'all regions write': async (atoll) => {
       for (const region of regions) await writeMany(atoll, region, 100);
-      for (const region of regions) await atoll.cutClients(region);
-      await atoll.converged();
     },
     'all volumes are restored': (atoll) =>
       Promise.all(regions.map((region) => atoll.restoreSnapshot(region))),
-    'all regions join': (atoll) => Promise.all(regions.map((region) => atoll.join(region))),
-    'clients return': (atoll) => atoll.heal(),
+    'all regions join': (atoll) => Promise.all(regions.map((region) => joinRepeatedly(atoll, region))),
+    'all regions accept strong writes': (atoll) =>
+      atoll.everywhere((session, region) =>
+        session.payment.change(region, { field: 'cents', op: 'set', value: 1 }),
+      ),
   },
-  expect: { lostWrites: 0, staleReads: { 'strong reads': 0 } },
+  expect: guarantees,
 });

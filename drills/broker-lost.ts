@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** Region eu loses its Kafka. */
 export default drill('Region eu loses its broker', {
@@ -9,7 +9,8 @@ export default drill('Region eu loses its broker', {
     'the broker returns': (atoll) => atoll.start('eu', 'kafka'),
   },
   expect: {
-    ...{ failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } },
+    ...guarantees,
+    failedRequests: 0,
     longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
     convergedMillis: 30_000,
   },

@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** No client reaches region eu any more. The other regions still do. */
 export default drill('Region eu is cut off from its clients', {
@@ -9,7 +9,8 @@ export default drill('Region eu is cut off from its clients', {
     'clients reach eu again': (atoll) => atoll.heal(),
   },
   expect: {
-    ...{ failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } },
+    ...guarantees,
+    failedRequests: 0,
     longestPauseMillis: 2_000,
   },
 });

@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** Region eu is closed for good, as planned. Later a region with its name and its old database returns. */
 export default drill('Region eu is closed for good', {
@@ -25,5 +25,5 @@ export default drill('Region eu is closed for good', {
       await atoll.heal('eu');
     },
   },
-  expect: { lostWrites: 0, staleReads: { 'strong reads': 0 } },
+  expect: guarantees,
 });

@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** Region eu dies without a warning, while it leads all strong shards. */
 export default drill('Region eu dies', {
@@ -10,7 +10,8 @@ export default drill('Region eu dies', {
     'eu returns': (atoll) => atoll.start('eu'),
   },
   expect: {
-    ...{ failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } },
+    ...guarantees,
+    failedRequests: 0,
     longestPauseMillis: { 'eventual writes': 1_000, 'strong writes': 10_000 },
   },
 });

@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** Region eu is taken out of service for maintenance. */
 export default drill('Planned switch-over from eu to us', {
@@ -11,7 +11,8 @@ export default drill('Planned switch-over from eu to us', {
     'eu returns': (atoll) => atoll.start('eu'),
   },
   expect: {
-    ...{ failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } },
+    ...guarantees,
+    failedRequests: 0,
     longestPauseMillis: { 'strong writes': 1_500 },
   },
 });

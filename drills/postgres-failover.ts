@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** The Postgres of region eu is lost, and its synchronous standby takes over. */
 export default drill('The Postgres of eu fails over to its standby', {
@@ -7,7 +7,8 @@ export default drill('The Postgres of eu fails over to its standby', {
   standbys: 'synchronous',
   steps: { 'the standby takes over': (atoll) => atoll.failOver('eu') },
   expect: {
-    ...{ failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } },
+    ...guarantees,
+    failedRequests: 0,
     longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
   },
 });

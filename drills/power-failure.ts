@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** All services and servers of all regions stop at the same moment, and start again. Requests fail until a region is ready. */
 export default drill('Everything restarts at once', {
@@ -15,5 +15,5 @@ export default drill('Everything restarts at once', {
         await atoll.start(region);
       }),
   },
-  expect: { lostWrites: 0, staleReads: { 'strong reads': 0 } },
+  expect: guarantees,
 });

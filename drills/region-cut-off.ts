@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** Region eu loses its connections to the others. Its clients still reach it. */
 export default drill('Region eu is cut off from the others', {
@@ -10,7 +10,8 @@ export default drill('Region eu is cut off from the others', {
     'eu is connected again': (atoll) => atoll.heal(),
   },
   expect: {
-    ...{ failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } },
+    ...guarantees,
+    failedRequests: 0,
     longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
     convergedMillis: 10_000,
   },

@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** Region eu is destroyed while it serves clients. A new one with an empty database takes its place. */
 export default drill('Region eu is destroyed and replaced', {
@@ -19,5 +19,6 @@ export default drill('Region eu is destroyed and replaced', {
       await atoll.heal('eu');
     },
   },
-  expect: { staleReads: { 'strong reads': 0 } },
+  // Writes that eu had not sent yet are destroyed with it.
+  expect: { ...guarantees, lostWrites: shopUnderLoad.perSecond },
 });

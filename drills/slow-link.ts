@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { shopUnderLoad } from './load/shop.ts';
+import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 /** The connections of region eu to the others get slow, without breaking. */
 export default drill('Slow links between eu and the others', {
@@ -9,7 +9,8 @@ export default drill('Slow links between eu and the others', {
     'the links are fast again': (atoll) => atoll.heal(),
   },
   expect: {
-    ...{ failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } },
+    ...guarantees,
+    failedRequests: 0,
     longestPauseMillis: { 'eventual writes': 2_000, 'strong writes': 10_000 },
     convergedMillis: 10_000,
   },

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { createRegionClient } from '@atoll/client/region-client.js';
-import type { ConnectedAtoll } from '@atoll/testing';
+import type { ConnectedAtoll, Operation } from '@atoll/testing';
+import type shop from '../../apps/demo/tour/atoll.config.js';
 
 const changesPerRequest = 500;
 const requestsMax = 4;
@@ -35,4 +36,14 @@ export async function fill(
   await Promise.all(Array.from({ length: requestsMax }, send));
   client.close();
   await atoll.converged({ withinMillis: 600_000 });
+}
+
+/** Reads the entities of `fill`, spread over all of them. A read fails if it does not find its entity. */
+export function readFilled(entities: number): Operation<typeof shop> {
+  const prime = 7_919;
+  return async (atoll, turn) => {
+    const read = await atoll.session().cart.read(`filled-${(turn * prime) % entities}`);
+    if (read.value === null) throw new Error(`${read.region} has not found an entity that exists`);
+    return read;
+  };
 }

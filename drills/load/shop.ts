@@ -1,4 +1,4 @@
-import type { Operation } from '@atoll/testing';
+import type { Expectations, Operation } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 
 /** What clients do during each drill: writes and reads of an eventual and of a strong type. */
@@ -20,3 +20,10 @@ export const shopUnderLoad = {
   perSecond: 40,
   load,
 };
+
+/** What holds whatever the fault is. */
+export const guarantees = {
+  ...{ lostWrites: 0, differences: 0, forks: 0 },
+  staleReads: { 'strong reads': 0 },
+  nonLinearizable: { 'strong writes': 0, 'strong reads': 0 },
+} satisfies Expectations;

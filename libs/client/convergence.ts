@@ -1,3 +1,4 @@
+import type { Json, JsonObject } from '@atoll/api/types.js';
 import { AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import { retryRead } from './retry.js';
@@ -64,4 +65,11 @@ export async function awaitConvergence(
     ),
   );
   return [...quarantined].map(([region, events]) => ({ region, events: [...events].sort() }));
+}
+
+/** The value of a field without the escrow of a bounded counter, which differs between regions. */
+export function shownEverywhere(value: Json): Json {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+  const { escrowHere, value: count = null } = value as JsonObject;
+  return escrowHere === undefined ? value : count;
 }

@@ -81,6 +81,28 @@ it('a drill measures its operations one by one, and counts stale reads while a r
   expect(end).toMatchObject({ conflicts: 0, lostWrites: [] });
 });
 
+it('a drill finds that requests for an eventual type are not linearizable while a region is cut off', async () => {
+  const load: Plan['load'] = (client) =>
+    client.session().cart.change('both', { field: 'coupon', op: 'set', value: 'a' });
+  const expectations = { nonLinearizable: 0, differences: 0, forks: 0 };
+  const { failures, end } = await run({ load, expect: expectations });
+  expect(failures).toEqual([expect.stringMatching(/^not linearizable: expected at most 0, measured [1-9]/)]);
+  expect(end).toMatchObject({ differences: [], forks: 0 });
+});
+
+it('a drill names the entities that differ between regions', async () => {
+  const steps = { 'eu is cut off': () => atoll.cut('eu') };
+  const load: Plan['load'] = (client) =>
+    client.session().cart.change('apart', { field: 'views', op: 'increment', by: 1 });
+  // Regions that claim to have converged, although they are cut off.
+  const report = await rehearse(
+    { name: 'apart', plan: { perSecond: 20, stepSeconds: 0.3, load, steps, expect: { differences: 0 } } },
+    { ...atoll, converged: () => Promise.resolve() },
+  );
+  expect(report.failures).toEqual(['differences between regions: expected at most 0, measured 1']);
+  expect(report.end?.differences).toEqual(['cart apart']);
+});
+
 it('a drill prepares data before its load, in all regions, and does not measure that', async () => {
   const id = 'sold in a drill';
   const load: Plan['load'] = (client) =>

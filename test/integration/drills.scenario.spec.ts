@@ -9,9 +9,12 @@ import { findStack } from '@atoll/devstack/control.js';
 import { findLeftovers, processesOf } from '@atoll/devstack/processes/leftovers.js';
 import { rehearse, startAtoll, type TestAtoll } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
+import asynchronousFailover from '../../drills/asynchronous-failover.js';
 import forcedFailover from '../../drills/forced-failover.js';
-import { shopUnderLoad } from '../../drills/load/shop.js';
+import { guarantees, shopUnderLoad } from '../../drills/load/shop.js';
 import plannedSwitchOver from '../../drills/planned-switch-over.js';
+import postgresFailover from '../../drills/postgres-failover.js';
+import volumeRestored from '../../drills/volume-restored.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
 
@@ -39,10 +42,11 @@ describe('drills on three regions', () => {
   it.each([
     ['a planned switch-over', plannedSwitchOver],
     ['the death of a region', forcedFailover],
+    ['the restore of a volume', volumeRestored],
   ])(
     'lose no write and fail no request in %s',
     async (_fault, { name, plan }) => {
-      const expectations = { failedRequests: 0, lostWrites: 0, staleReads: { 'strong reads': 0 } };
+      const expectations = { ...guarantees, failedRequests: 0 };
       const short = { ...plan, stepSeconds, perSecond, expect: expectations };
       const report = await rehearse({ name, plan: short }, atoll);
       expect(report.failures).toEqual([]);
@@ -51,6 +55,19 @@ describe('drills on three regions', () => {
     startMillisMax,
   );
 });
+
+it.each(sized({ short: [], full: [asynchronousFailover, postgresFailover] }))(
+  'with two regions, strong writes succeed again after the drill $name',
+  async ({ name, plan }) => {
+    await using atoll = await startAtoll<typeof shop>({ ...plan, regions: ['us', 'eu'] });
+    const { failures } = await rehearse({ name, plan: { ...plan, expect: guarantees } }, atoll);
+    expect(failures).toEqual([]);
+    await atoll.everywhere((session, region) =>
+      session.payment.change(region, { field: 'cents', op: 'set', value: 1 }),
+    );
+  },
+  startMillisMax,
+);
 
 /** It lasts until it is killed. By path, because it lies outside the repository. */
 const endlessDrill = `

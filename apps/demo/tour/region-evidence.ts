@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { shownEverywhere } from '@atoll/client/convergence.js';
 import type { RegionClient } from '@atoll/client/region-client.js';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
 import { concurrencyOf, type Concurrency } from '@atoll/verify/history/concurrency.js';
@@ -15,7 +16,6 @@ import {
   readAll,
   readConflicts,
   readHistories,
-  shownEverywhere,
   touchedBy,
   type LoggedHistory,
 } from '@atoll/verify/workload/evidence.js';

@@ -5,7 +5,9 @@ import { connectAtoll, NotConverged, type RegionClient } from '@atoll/client';
 import { findProblems } from '@atoll/client/health.js';
 import type { ConnectedAtoll } from '../connected-atoll.js';
 import { startAtoll, type StartOptions, type TestAtoll } from '../start-atoll.js';
+import { countForks, findDifferences, pagesOf } from './differences.js';
 import { monitorHealth, type HealthMonitor } from './health-monitor.js';
+import { findNonLinearizable } from './linearizability.js';
 import { Load, type Operation } from './load.js';
 import { findLostWrites, findWritesAtRisk, type WriteAtRisk } from './lost-writes.js';
 import { measure, measureOperations, timelineOf, type Period } from './measure.js';
@@ -142,7 +144,6 @@ export async function writeReport(report: DrillReport, run: DrillRun): Promise<v
 
 const healthyMillisMax = 5_000;
 const steadyMillisMax = 30_000;
-const conflictsPerPage = 100;
 const convergedMillisMax = 60_000;
 /** The memory for measurements grows until the last step has ended. */
 const stepMillisMax = 600_000;
@@ -199,7 +200,7 @@ export async function rehearse<D, Atoll extends Pick<ConnectedAtoll, 'regions' |
     await load.stop();
 
     const failure = marks.at(-1)?.failure;
-    const end = failure === undefined ? await settle(atoll, regions, load, startedAt) : failure;
+    const end = failure === undefined ? await settle(atoll, regions, { load, startedAt, expect }) : failure;
     return reportOf(
       { name, expect },
       { startedAt, period: { fromMillis, untilMillis }, load, monitor, marks, end },
@@ -241,7 +242,13 @@ function reportOf(
   const atEnd = typeof end !== 'string' && {
     ...end,
     lostWrites: new Set(end.lostWrites.map(({ mutationId }) => mutationId)).size,
+    differences: end.differences?.length,
   };
+  const unordered = findNonLinearizable(load.observations);
+  const byOperation = Object.entries(operations).map(([operation, measured]) => {
+    const nonLinearizable = unordered.filter((one) => one.operation === operation).length;
+    return [operation, { ...measured, nonLinearizable }] as const;
+  });
   const steps = marks.map((mark, index): StepReport => {
     const own = {
       fromMillis: mark.fromMillis,
@@ -257,7 +264,8 @@ function reportOf(
       writesAtRisk: mark.writesAtRisk,
     };
   });
-  const checks = compare(expect, { ...total, ...atEnd }, operations).map((check) => locate(check, steps));
+  const ofAll = { ...total, ...atEnd, nonLinearizable: unordered.length };
+  const checks = compare(expect, ofAll, Object.fromEntries(byOperation)).map((check) => locate(check, steps));
   const failures = [
     ...(typeof end === 'string' ? [end] : []),
     ...checks.filter(({ passed }) => !passed).map(describeFailure),
@@ -356,12 +364,15 @@ function countErrors({ samples }: Load<unknown>): Readonly<Record<string, number
   return Object.fromEntries(counts);
 }
 
-/** Waits until all regions have everything, and then looks for lost writes. Returns a sentence if they do not converge. */
+/** Waits until all regions have everything, and then checks their data. Returns a sentence if they do not converge. */
 async function settle<D>(
   atoll: Pick<ConnectedAtoll, 'converged'>,
   regions: readonly RegionClient[],
-  { writes }: Load<D>,
-  startedAt: string,
+  {
+    load,
+    startedAt,
+    expect,
+  }: { readonly load: Load<D>; readonly startedAt: string; readonly expect: Expectations },
 ): Promise<Measurement['end']> {
   const begun = performance.now();
   try {
@@ -377,20 +388,20 @@ async function settle<D>(
   return {
     convergedMillis,
     conflicts: first === undefined ? 0 : await countConflicts(first, Date.parse(startedAt)),
-    lostWrites: await findLostWrites(regions, writes),
+    lostWrites: await findLostWrites(regions, load.writes),
+    ...(expect.differences !== undefined && { differences: await findDifferences(regions) }),
+    ...(expect.forks !== undefined && { forks: await countForks(regions) }),
   };
 }
 
 /** The conflicts that the region has detected since then. */
 async function countConflicts(region: RegionClient, sinceMillis: number): Promise<number> {
   let count = 0;
-  let after: string | null | undefined;
-  do {
-    const page = await region.conflicts({ limit: conflictsPerPage, ...(after && { after }) });
-    const recent = page.conflicts.filter(({ detectedMillis }) => detectedMillis >= sinceMillis);
+  for await (const { conflicts } of pagesOf((page) => region.conflicts(page))) {
+    const recent = conflicts.filter(({ detectedMillis }) => detectedMillis >= sinceMillis);
     count += recent.length;
-    after = recent.length === page.conflicts.length ? page.next : null;
-  } while (after !== null);
+    if (recent.length < conflicts.length) break;
+  }
   return count;
 }
 

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AtollClient, Read, Written } from '@atoll/client';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
+import type { Observation } from './linearizability.js';
 
 /** What a read contains, whatever its type. */
 export type AnyRead = Pick<Read<never>, 'type' | 'id' | 'version' | 'region'>;
@@ -41,6 +42,7 @@ export class Load<D> {
   readonly samples: Sample[] = [];
   /** In the order of their acknowledgements. */
   readonly writes: AcknowledgedWrite[] = [];
+  readonly observations: Observation[] = [];
   private readonly versions = new AcknowledgedVersions();
   private readonly inFlight = new Set<Promise<void>>();
   private readonly users: readonly (readonly [string, AtollClient<D>])[];
@@ -102,6 +104,11 @@ export class Load<D> {
         this.versions.add(one, sample.endMillis);
         this.writes.push({ ...one, atMillis: sample.endMillis });
       }
+      for (const one of results)
+        this.observations.push({
+          ...{ operation, entity: `${one.type}/${one.id}`, version: one.version, isWrite: isWrite(one) },
+          ...{ sentMillis, endMillis: sample.endMillis },
+        });
       this.samples.push({ ...sample, ...(isStale && { isStale }) });
     } catch (error) {
       this.samples.push({ ...end(), error: error instanceof Error ? error.message : String(error) });

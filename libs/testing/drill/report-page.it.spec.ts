@@ -44,7 +44,7 @@ const report: DrillReport = {
   })),
   errors: { 'no_majority: the leader of shard 3 received no majority of confirmations within 5000 ms': 3 },
   end: {
-    ...{ convergedMillis: 840, conflicts: 1 },
+    ...{ convergedMillis: 840, conflicts: 1, differences: ['cart 42'] },
     lostWrites: [{ ...write, missingIn: 'us', state: 'discarded' }],
   },
   timeline: {

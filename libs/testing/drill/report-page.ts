@@ -77,6 +77,7 @@ ${
         'long',
       )}`
 }
+${differences(end?.differences ?? [])}
 ${writesAtRisk(steps)}
 </html>
 `;
@@ -121,17 +122,29 @@ function writesAtRisk(steps: readonly StepReport[]): string {
     step.writesAtRisk.map((one) => [`${nameOf(one)}: ${step.name}`, one.acknowledgedBy]),
   );
   if (rows.length === 0) return '';
-  const rest =
-    rows.length > rowsMax ? `<p class="note">${rows.length - rowsMax} more are in the JSON file.</p>` : '';
   return `<h2>Writes at risk</h2>
 <p class="note">They would have been lost if the database of the region that acknowledged them had been lost during the step.</p>
-${table(['write and step', 'only in'], rows.slice(0, rowsMax), 'long')}${rest}`;
+${firstRows(['write and step', 'only in'], rows)}`;
+}
+
+function differences(names: readonly string[]): string {
+  if (names.length === 0) return '';
+  const rows = names.map((name) => [name]);
+  return `<h2>Differences between regions</h2>${firstRows(['entity or conflict'], rows)}`;
+}
+
+function firstRows(head: readonly string[], rows: readonly (readonly string[])[]): string {
+  const rest =
+    rows.length > rowsMax ? `<p class="note">${rows.length - rowsMax} more are in the JSON file.</p>` : '';
+  return table(head, rows.slice(0, rowsMax), 'long') + rest;
 }
 
 const nameOf = ({ type, id, mutationId }: WriteAtRisk): string => `${type} ${id}, ${mutationId}`;
 
 const repeat =
   'Times are longer while the machine is busy. Run the drill again without other work. If a time is still too long, compare it with "How long it takes" in the runbook of the event.';
+
+const reportBug = 'Report this as a bug of Atoll, with the JSON file beside this page.';
 
 /** What to do if a number is higher than expected. */
 const advice = {
@@ -141,8 +154,10 @@ const advice = {
   convergedMillis: repeat,
   staleReads:
     'Only strong reads, and reads in the session of a write, always contain recent writes. Use one of them where your service cannot accept stale reads.',
-  lostWrites:
-    'No acknowledged write may be lost. Report this as a bug of Atoll, with the JSON file beside this page.',
+  nonLinearizable: `Writes and strong reads of strong types must be linearizable; other requests need not be. ${reportBug}`,
+  lostWrites: `No acknowledged write may be lost. ${reportBug}`,
+  differences: `Regions must be equal at the end, unless other clients write. ${reportBug}`,
+  forks: 'A database has used the numbers of its events twice. Follow the runbook atoll-fork.',
   conflicts: 'Concurrent writes changed the same field. Choose a policy that merges them, or a strong type.',
 } as const satisfies Readonly<Record<Check['name'], string>>;
 

@@ -14,8 +14,14 @@ export interface Expectations {
   readonly longestPauseMillis?: AtMost;
   /** Reads that lacked a write which had been acknowledged before they were sent. */
   readonly staleReads?: AtMost;
+  /** Responses that do not fit one order of all requests for their entity. Expect 0 of strong writes and strong reads. */
+  readonly nonLinearizable?: AtMost;
   /** Acknowledged writes that a region does not have at the end. */
   readonly lostWrites?: number;
+  /** Entities and conflicts that are not equal in all regions at the end. It reads all data, so no other client may write. */
+  readonly differences?: number;
+  /** Streams in which a region has found two different events under one number. */
+  readonly forks?: number;
   /** Conflicts between concurrent writes. */
   readonly conflicts?: number;
   /** Time from the last request until every region has everything. */
@@ -65,13 +71,16 @@ export interface DrillReport {
     readonly convergedMillis: number;
     readonly conflicts: number;
     readonly lostWrites: readonly LostWrite[];
+    /** Names of entities and conflicts. Only if the drill expects a number of them, like `forks`. */
+    readonly differences?: readonly string[];
+    readonly forks?: number;
   } | null;
   /** By region, one value per second. */
   readonly timeline: Readonly<Record<string, RegionTimeline>>;
 }
 
 /** What was measured for all requests, or for one operation. */
-type Values = Readonly<Partial<Record<keyof Expectations, number>>>;
+type Values = Readonly<Partial<Record<keyof Expectations, number | undefined>>>;
 
 /** How the numbers are called in reports. */
 const numberNames = {
@@ -79,13 +88,22 @@ const numberNames = {
   p99Millis: '99 % within',
   longestPauseMillis: 'time to recover',
   staleReads: 'stale reads',
+  nonLinearizable: 'not linearizable',
   lostWrites: 'lost writes',
+  differences: 'differences between regions',
+  forks: 'forks',
   conflicts: 'conflicts',
   convergedMillis: 'converged after',
 } as const satisfies Readonly<Record<keyof Expectations, string>>;
 
 /** Measured once, after the last step. */
-const measuredAtEnd: ReadonlySet<string> = new Set(['lostWrites', 'conflicts', 'convergedMillis']);
+const measuredAtEnd: ReadonlySet<string> = new Set([
+  'lostWrites',
+  'differences',
+  'forks',
+  'conflicts',
+  'convergedMillis',
+]);
 
 /** @throws TypeError for a number or an operation that does not exist */
 export function checkExpectations(expected: Expectations | undefined, operations: readonly string[]): void {

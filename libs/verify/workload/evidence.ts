@@ -1,3 +1,4 @@
+import { shownEverywhere } from '@atoll/client/convergence.js';
 import type { RegionClient } from '@atoll/client/region-client.js';
 import { retryRead } from '@atoll/client/retry.js';
 import type {
@@ -147,13 +148,6 @@ export function finalValues(
       .filter((field) => field !== '*')
       .map((field) => ({ region, type, id, field, value: shownEverywhere(valueAt(value, field)) })),
   );
-}
-
-/** The value without the escrow of a bounded counter, which differs between regions. */
-export function shownEverywhere(value: Json): Json {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
-  const { escrowHere, value: count = null } = value as JsonObject;
-  return escrowHere === undefined ? value : count;
 }
 
 function valueAt(value: JsonObject | null, field: string): Json {

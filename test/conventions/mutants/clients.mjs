@@ -241,6 +241,22 @@ export const clientMutants = [
     caughtBy: unit('libs/testing/drill/measure.spec.ts', 'a read is stale if it lacks'),
   },
   {
+    name: 'drill: versions that have not seen each other count as linearizable',
+    rule: 'cli',
+    file: 'libs/testing/drill/linearizability.ts',
+    find: 'covers(seen, before.seen) && ',
+    replace: '',
+    caughtBy: unit('libs/testing/drill/linearizability.spec.ts', 'finds writes of two leaders'),
+  },
+  {
+    name: 'drill: entities are equal if all regions have them',
+    rule: 'cli',
+    file: 'libs/testing/drill/differences.ts',
+    find: 'contents.get(name) !== all[0]?.get(name)',
+    replace: '!contents.has(name)',
+    caughtBy: unit('test/api/drill.spec.ts', 'a drill names the entities that differ'),
+  },
+  {
     name: 'programs: a process exits before its output is in the pipe',
     rule: 'cli',
     file: 'apps/region/exit-when-written.ts',

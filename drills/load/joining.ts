@@ -6,11 +6,19 @@ export async function untilStopped(atoll: Pick<ConnectedAtoll, 'regions'>, regio
   while ((await problemOf(atoll, region))?.code !== 'database_replaced') await sleep(100);
 }
 
-/** Waits until a region fetches what its new database lacks, or serves already. */
+/** Runs `atoll region join --apply` twice at once, and again afterwards. Resolves when the region serves. */
+export async function joinRepeatedly(atoll: Pick<ConnectedAtoll, 'join'>, region: string): Promise<void> {
+  await Promise.all([atoll.join(region), atoll.join(region)]);
+  await atoll.join(region);
+}
+
+/** Waits until a region that is not ready says how many events its new database lacks. */
 export async function untilFetching(atoll: Pick<ConnectedAtoll, 'regions'>, region: string): Promise<void> {
   for (;;) {
     const problem = await problemOf(atoll, region);
-    if (problem && (problem.code === undefined || /lacks [1-9]\d* events/.test(problem.detail ?? ''))) return;
+    if (/lacks [1-9]\d* events/.test(problem?.detail ?? '')) return;
+    if (problem !== undefined && problem.code === undefined)
+      throw new Error(`${region} is ready, and has never said how many events it lacks`);
     await sleep(20);
   }
 }

@@ -1,0 +1,58 @@
+import { hash } from 'node:crypto';
+import type { RegionClient } from '@atoll/client';
+import { shownEverywhere } from '@atoll/client/convergence.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+
+const perPage = 500;
+
+/** The hash of each entity and conflict, by its name. */
+type Contents = ReadonlyMap<string, string>;
+
+/**
+ * Reads all entities and conflicts of every region, after the regions have converged.
+ *
+ * @returns the names of those that are not equal in all regions, such as `cart 42`
+ */
+export async function findDifferences(regions: readonly RegionClient[]): Promise<readonly string[]> {
+  const all = await Promise.all(regions.map(contentsOf));
+  const names = new Set(all.flatMap((contents) => [...contents.keys()]));
+  return [...names].filter((name) => all.some((contents) => contents.get(name) !== all[0]?.get(name)));
+}
+
+async function contentsOf(region: RegionClient): Promise<Contents> {
+  const contents = new Map<string, string>();
+  const add = (name: string, content: Json): void =>
+    void contents.set(name, hash('sha256', canonicalText(content), 'base64'));
+  for (const { name: type } of await region.types())
+    for await (const { entities } of pagesOf((page) => region.list(type, page)))
+      for (const { id, version, value } of entities) {
+        const fields = Object.entries(value ?? {}).map(
+          ([field, one]) => [field, shownEverywhere(one)] as const,
+        );
+        add(`${type} ${id}`, [version, Object.fromEntries(fields)]);
+      }
+  for await (const { conflicts } of pagesOf((page) => region.conflicts(page)))
+    for (const { id, type, entityId, low, high, resolvedBy } of conflicts)
+      add(`conflict ${id} of ${type} ${entityId}`, [low.dot, low.kept, high.dot, high.kept, resolvedBy]);
+  return contents;
+}
+
+/** Requests one page of a list after another. */
+export async function* pagesOf<Page extends { readonly next: string | null }>(
+  request: (page: { readonly limit: number; readonly after?: string }) => Promise<Page>,
+): AsyncGenerator<Page> {
+  let page = await request({ limit: perPage });
+  yield page;
+  while (page.next !== null) {
+    page = await request({ limit: perPage, after: page.next });
+    yield page;
+  }
+}
+
+/** The forks that the running processes have counted: streams with two different events under one number. */
+export async function countForks(regions: readonly RegionClient[]): Promise<number> {
+  const metrics = await Promise.all(regions.map((region) => region.text('/metrics')));
+  const counts = metrics.join('\n').matchAll(/^atoll_forks_total\S* (\d+)$/gm);
+  return [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
+}
