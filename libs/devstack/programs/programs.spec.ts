@@ -67,7 +67,8 @@ it('names all missing programs, with one command for each system', async () => {
 To install them, run one of these commands:
   Debian, Ubuntu            apt-get update && apt-get install default-jre-headless maven postgresql
   macOS                     brew install openjdk maven postgresql@18
-  any system, no root       "\${SHELL}" <(curl -L micro.mamba.pm/install.sh)   then Atoll installs what conda-forge has`);
+  any system, no root       "\${SHELL}" <(curl -L micro.mamba.pm/install.sh)   then Atoll installs what conda-forge has
+Correct or remove ATOLL_JAVA, ATOLL_MAVEN, ATOLL_POSTGRES: a setting hides all other installations.`);
 });
 
 describe('an installation from conda-forge', () => {

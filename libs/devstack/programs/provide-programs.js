@@ -65,11 +65,15 @@ export function describeMissing(missing) {
     const what = oldest === undefined ? title : `${title} ${oldest} or newer`;
     return `  ${what.padEnd(columnWidth)}${usedFor} (${reason})`;
   });
+  const settings = missing.map(({ name }) => settingOf(name)).filter((setting) => process.env[setting]);
   return [
     'Missing programs:',
     ...rows,
     'To install them, run one of these commands:',
     ...commands(missing),
+    ...(settings.length === 0
+      ? []
+      : [`Correct or remove ${settings.join(', ')}: a setting hides all other installations.`]),
   ].join('\n');
 }
 
