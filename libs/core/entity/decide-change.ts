@@ -59,7 +59,9 @@ export interface RejectedCommand {
 
 /** The text of the error `unknown_field`: no region declares the field, or the code of this one does not. */
 export function unknownField({ name: type, fields }: EntityType, name: string): string {
-  const declaredIn = fields.get(name)?.declaredIn;
+  const { declaredIn, declared: ownPolicy } = fields.get(name) ?? {};
+  if (ownPolicy !== undefined)
+    return `An earlier release declared ${type}.${name} with another policy. Clients can write it when a second region has this release.`;
   if (declaredIn) {
     const where = declaredIn.length > 0 ? ` The release in ${declaredIn.join(', ')} does.` : '';
     return `The release in this region does not declare ${type}.${name}, so clients can only read it here.${where}`;

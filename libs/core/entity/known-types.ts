@@ -59,7 +59,7 @@ function fieldOf(
   const { fallback, revision } = described;
   const own = declared && policyWithStatuses(declared.policy, described.policy);
   const policy = own ?? policyFromDescription(described.policy);
-  if (!policy) return declared;
+  if (!policy) return declared && { ...declared, ...(declaredIn.length > 0 && { disputedWith: declaredIn }) };
   const disputedWith = own ? Object.keys(described.others ?? {}).filter(isMember) : declaredIn;
   return {
     ...(own ? declared : { ...(fallback !== null && { fallback }), declaredIn }),

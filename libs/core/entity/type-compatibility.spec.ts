@@ -14,6 +14,7 @@ import {
 } from '../crdt/policies.js';
 import type { AnyPolicy, ValueSchema } from '../crdt/policy.js';
 import {
+  declareType,
   describeType,
   findDifferences,
   findIncompatibilities,
@@ -122,6 +123,15 @@ describe('a declaration', () => {
     const { fields } = cart();
     const stored = { ...cart(), fields: { ...fields, own: { ...fields.own!, isLearned: true } } };
     expect(findIncompatibilities(stored, cart({ fields: withoutOwn }))).toEqual([]);
+  });
+
+  it('still starts after other regions have replaced the policy that it declares', () => {
+    const { fields } = change({ gift: counter() });
+    const replaced = cart({ fields: {} });
+    const gift = { ...fields.gift!, isLearned: true, revision: 1 };
+    const stored = joinDescriptions(cart(), { ...replaced, fields: { gift } });
+    expect(findIncompatibilities(stored, cart())).toEqual([]);
+    expect(declareType(stored, cart())).toEqual(stored);
   });
 
   it('names both policies of every difference', () => {

@@ -22,7 +22,7 @@ export type FieldDescription = {
   /** Name, version and options of the policy, without the schemas of its values. */
   readonly policy: Json;
   readonly fallback: Json;
-  /** Whether the region applies the field although its code does not declare it. In the database: never did. Default: false. */
+  /** Whether the region applies the field although its code does not declare it. In the database: never did, with this policy. Default: false. */
   readonly isLearned?: boolean;
   /** How often the policy was replaced. The highest revision holds in all regions. Default: 0. */
   readonly revision?: number;
@@ -146,7 +146,7 @@ function joinFields(field: FieldDescription, other: FieldDescription): FieldDesc
   return storedField({
     ...later,
     policy: joined ?? later.policy,
-    isLearned: field.isLearned === true && (other.isLearned === true || !joined),
+    isLearned: later.isLearned === true && (earlier.isLearned === true || !joined),
     others: { ...field.others, ...other.others },
   });
 }
@@ -181,8 +181,10 @@ export function declareType(stored: TypeDescription, now: TypeDescription): Type
   const fields = Object.entries(now.fields).map(([name, field]): [string, FieldDescription] => {
     const before = Object.hasOwn(stored.fields, name) ? stored.fields[name] : undefined;
     if (!before || joinPolicies(field.policy, before.policy) !== undefined) return [name, field];
-    if (!isDeclaredElsewhere(before, field)) return [name, before.isLearned === true ? before : field];
-    return [name, { ...field, revision: revisionOf(before) + 1 }];
+    if (isDeclaredElsewhere(before, field)) return [name, { ...field, revision: revisionOf(before) + 1 }];
+    // The region has applied a learned policy, unless that is a custom one.
+    const isApplied = before.isLearned === true && policyFromDescription(before.policy) !== undefined;
+    return [name, isApplied ? before : field];
   });
   return joinDescriptions({ ...now, fields: Object.fromEntries(fields) }, stored);
 }

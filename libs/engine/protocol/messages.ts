@@ -143,7 +143,7 @@ const typeDescription = mapped(
     onDelete: oneOf('update-wins', 'delete-wins'),
     consistency,
     partitionBy: optional(object({ idBefore: text(64, 1) })),
-    fields: list(fieldDescription, 1_000),
+    fields: list(fieldDescription, 10_000),
   }),
   {
     write: (type: TypeDescription) => ({ ...type, fields: Object.entries(type.fields) }),

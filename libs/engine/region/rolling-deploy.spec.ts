@@ -10,9 +10,15 @@ import {
 } from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy, ValueSchema } from '@atoll/core/crdt/policy.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { entityKey } from '@atoll/core/events/event.js';
+import { describeType } from '@atoll/core/entity/type-compatibility.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { RegionPorts } from '../ports/region-ports.js';
 import type { Command } from '../ports/service.js';
+import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 
 type Fields = Readonly<Record<string, AnyPolicy>>;
 
@@ -33,6 +39,11 @@ const newFields = {
 };
 const old = release(typeOf('note', oldFields));
 const next = release(typeOf('note', newFields, { schemaVersion: 2 }), typeOf('likes', { count: counter() }));
+const longest = custom({
+  ...{ name: 'longest', version: 1, operations: ['write'], initial: '' },
+  decide: () => ({ change: 'x' }),
+  apply: (value: string, change: string) => (change.length > value.length ? change : value),
+});
 const regions = ['us', 'eu', 'ap'];
 
 let releases: Map<string, EntityTypes>;
@@ -42,11 +53,19 @@ const wait = { maxWaitMillis: 5_000 };
 const note = { type: 'note', id: '1' };
 const set = (field: string, value: string): Command['operations'][number] => ({ field, op: 'set', value });
 
-async function write(region: string, ...operations: Command['operations']): Promise<void> {
-  const command: Command = { entity: note, kind: 'update', operations };
-  await world.run(world.region(region).submit(command, { maxWaitMillis: 5_000 }));
+const advance = (to: string): Command['operations'][number] => ({ field: 'state', op: 'advance', to });
+
+async function writeTo(
+  entity: EntityRef,
+  region: string,
+  ...operations: Command['operations']
+): Promise<void> {
+  await world.run(world.region(region).submit({ entity, kind: 'update', operations }, wait));
   await world.clock.advance(100);
 }
+
+const write = (region: string, ...operations: Command['operations']): Promise<void> =>
+  writeTo(note, region, ...operations);
 
 async function deploy(region: string, types: EntityTypes): Promise<void> {
   releases.set(region, types);
@@ -119,6 +138,69 @@ describe('a release in one region', () => {
     });
   });
 
+  it('can be taken back before the others have heard of it', async () => {
+    world.links.isolate('us', regions);
+    await deploy('us', next);
+    await write('us', ...operationsOfUs);
+    await deploy('us', old);
+    world.links.rejoin('us', regions);
+    await world.clock.advance(10_000);
+    expect(await everywhere()).toEqual({
+      value: { title: 'second', state: 'checked', tags: ['red'], stock: 5 },
+      quarantined: 0,
+    });
+  });
+
+  it('marks events with the schema version of its code, also after it was taken back', async () => {
+    await deploy('us', next);
+    await everywhere();
+    await write('us', set('title', 'new release'));
+    await write('eu', set('title', 'old release'));
+    await deploy('us', old);
+    await write('us', set('title', 'taken back'));
+    await everywhere();
+    const events = await new MemoryEventLog(world.databases.get('ap')!).entityEvents(
+      note,
+      world.shardOf('note', '1'),
+      new Map(),
+    );
+    const versions = events.map(({ event }) => [event.dot.actor, event.schemaVersion]);
+    expect(versions).toEqual([
+      ['eu~1', 1],
+      ['us~1', 1],
+      ['us~1', 2],
+      ['us~1', 1],
+    ]);
+  });
+
+  it('renames a field: all regions show both, and each writes the one that it declares', async () => {
+    await deploy('us', release(typeOf('note', { heading: lastWriterWins(), state: oldFields.state })));
+    await write('us', set('heading', 'renamed'));
+    await expect(write('us', set('title', 'removed'))).rejects.toMatchObject({ code: 'unknown_field' });
+    await write('eu', set('title', 'still declared'));
+    expect(await everywhere()).toEqual({
+      value: { heading: 'renamed', title: 'still declared', state: 'draft' },
+      quarantined: 0,
+    });
+  });
+
+  it('reaches a region with an empty database, also when no code declares it any more', async () => {
+    await deploy('us', next);
+    await write('us', ...operationsOfUs);
+    await world.run(world.region('us').submit(world.incrementCommand('likes', '1', 2), wait));
+    await deploy('us', old);
+    await world.converged();
+    const nowMillis = (): number => world.clock.wallMillis();
+    const empty = new MemoryDatabase({ region: 'eu', actor: 'eu~empty', shards: 2, nowMillis });
+    await world.restore('eu', empty.withActor('eu~2', ['eu~1']));
+    await world.clock.until(() => world.region('eu').refusal === undefined, 'eu has joined');
+    expect(await everywhere()).toEqual({
+      value: { title: 'second', state: 'checked', tags: ['red'], stock: 5 },
+      quarantined: 0,
+    });
+    expect(await everywhere({ type: 'likes', id: '1' })).toEqual({ value: { count: 2 }, quarantined: 0 });
+  });
+
   it('alone accepts writes of its fields and types; the error of the others names it', async () => {
     await deploy('us', next);
     await everywhere();
@@ -143,11 +225,6 @@ describe('a release in one region', () => {
   });
 
   it('with a custom policy holds back only the entities in which it was written', async () => {
-    const longest = custom({
-      ...{ name: 'longest', version: 1, operations: ['write'], initial: '' },
-      decide: () => ({ change: 'x' }),
-      apply: (value: string, change: string) => (change.length > value.length ? change : value),
-    });
     await deploy('us', release(typeOf('note', { ...oldFields, longest })));
     await write('us', { field: 'longest', op: 'write' });
     const other = { type: 'note', id: '2' };
@@ -178,6 +255,82 @@ it('other regions learn the release of one process from another process of its r
   expect(own.length).toBeGreaterThan(0);
   for (const id of own)
     expect(await everywhere({ type: 'likes', id })).toEqual({ value: { count: 1 }, quarantined: 0 });
+});
+
+it('a process of the release before takes over the shards in which a new field was written', async () => {
+  const notes = Array.from({ length: 8 }, (_, id) => ({ type: 'note', id: `n${id}` }));
+  // No other region can describe the field to the process of the release before.
+  world.links.isolate('us', ['eu', 'ap']);
+  releases.set('us#2', next);
+  await world.start('us', 2);
+  await world.clock.advance(10_000);
+  const { owned } = await world.run(world.region('us#2').status());
+  const isOwned = ({ type, id }: EntityRef): boolean => owned.includes(world.shardOf(type, id));
+  const [ofNew, ofOld] = [notes.find(isOwned)!, notes.find((one) => !isOwned(one))!];
+  const add = { field: 'tags', op: 'add', element: 'red' };
+  await writeTo(ofNew, 'us', add);
+  await expect(writeTo(ofOld, 'us#2', add)).rejects.toMatchObject({ code: 'unknown_field' });
+  await world.run(world.region('us#2').stop());
+  await world.clock.advance(10_000);
+  await writeTo(ofNew, 'us', set('title', 'taken over'));
+  world.links.rejoin('us', ['eu', 'ap']);
+  await world.clock.advance(10_000);
+  expect(await everywhere(ofNew)).toMatchObject({
+    value: { title: 'taken over', tags: ['red'] },
+    quarantined: 0,
+  });
+});
+
+describe('a strong type', () => {
+  const seat = { type: 'seat', id: '1' };
+  const withSeats = (fields: Fields): EntityTypes =>
+    release(typeOf('note', oldFields), typeOf('seat', fields, { consistency: 'strong' }));
+  const first = withSeats({ guest: lastWriterWins() });
+  const second = withSeats({ guest: lastWriterWins(), meal: lastWriterWins() });
+
+  async function lead(region: string): Promise<void> {
+    await world.clock.advance(10_000);
+    await world.run(world.region(region).handover(world.shardOf('seat', '1'), region, false));
+    await world.clock.advance(1_000);
+  }
+
+  it('is written in any region as the release of the leader declares it', async () => {
+    for (const region of regions) await deploy(region, first);
+    await deploy('us', second);
+    await lead('eu');
+    await expect(writeTo(seat, 'us', set('meal', 'fish'))).rejects.toMatchObject({ code: 'unknown_field' });
+    await lead('us');
+    await writeTo(seat, 'ap', set('meal', 'rice'));
+    await lead('eu');
+    await writeTo(seat, 'ap', set('guest', 'Ann'));
+    expect(await everywhere(seat)).toEqual({ value: { guest: 'Ann', meal: 'rice' }, quarantined: 0 });
+  });
+
+  it('can be the first one, and is confirmed by regions that do not declare it', async () => {
+    await deploy('us', first);
+    await lead('us');
+    await writeTo(seat, 'us', set('guest', 'Ann'));
+    await deploy('us', old);
+    expect(await everywhere(seat)).toEqual({ value: { guest: 'Ann' }, quarantined: 0 });
+  });
+});
+
+it('two releases insert different statuses at one place: a release with both ends the dispute', async () => {
+  const withStatuses = (...inserted: readonly string[]): EntityTypes =>
+    release(typeOf('note', { ...oldFields, state: orderedStatus(['draft', ...inserted, 'sent']) }));
+  for (const region of ['us', 'eu']) world.links.isolate(region, regions);
+  await deploy('us', withStatuses('checked'));
+  await deploy('eu', withStatuses('packed'));
+  await write('us', advance('checked'));
+  await write('eu', advance('packed'));
+  for (const region of ['us', 'eu']) world.links.rejoin(region, regions);
+  await world.clock.advance(10_000);
+  for (const region of ['us', 'eu'])
+    await expect(write(region, advance('sent'))).rejects.toMatchObject({ code: 'disputed_field' });
+  for (const region of ['us', 'eu']) await deploy(region, withStatuses('checked', 'packed'));
+  expect(await everywhere()).toMatchObject({ value: { state: 'packed' }, quarantined: 0 });
+  await write('ap', advance('sent'));
+  expect(await everywhere()).toMatchObject({ value: { state: 'sent' }, quarantined: 0 });
 });
 
 describe('a field that two releases declare differently', () => {
@@ -218,6 +371,42 @@ describe('a field that two releases declare differently', () => {
     expect(await everywhere()).toMatchObject({ value: { tags: expected }, quarantined: 0 });
   });
 
+  it('cannot be written in either region if the first policy is a custom one', async () => {
+    await deploy('us', withTags(longest));
+    await world.clock.advance(2_000);
+    await deploy('eu', withTags(counter()));
+    await world.clock.advance(2_000);
+    await expect(write('eu', count)).rejects.toMatchObject({ code: 'disputed_field' });
+    await expect(write('us', { field: 'tags', op: 'write' })).rejects.toMatchObject({
+      code: 'disputed_field',
+    });
+  });
+
+  it('is computed again when a region that had written it takes a custom policy', async () => {
+    await deploy('us', withTags(longest));
+    await world.clock.advance(2_000);
+    world.links.isolate('eu', regions);
+    await deploy('eu', withTags(counter()));
+    await write('eu', count);
+    world.links.rejoin('eu', regions);
+    await world.clock.advance(10_000);
+    for (const region of ['eu', 'ap']) await deploy(region, withTags(longest));
+    await world.clock.advance(5_000);
+    await write('eu', { field: 'tags', op: 'write' });
+    expect(await everywhere()).toMatchObject({ value: { tags: 'x' }, quarantined: 0 });
+  });
+
+  it('cannot be written under a policy that a custom one has replaced', async () => {
+    for (const region of ['eu', 'ap']) await deploy(region, withTags(counter()));
+    world.links.isolate('us', regions);
+    await deploy('us', withTags(longest));
+    world.links.rejoin('us', regions);
+    await world.clock.advance(10_000);
+    await deploy('eu', withTags(longest));
+    await world.clock.advance(5_000);
+    await expect(write('ap', count)).rejects.toMatchObject({ code: 'disputed_field' });
+  });
+
   it.each(['us', 'eu'])('has equal values when %s gives in, also if both had written it', async (region) => {
     const others = regions.filter((one) => one !== 'ap');
     world.links.isolate('us', regions);
@@ -242,6 +431,37 @@ describe('a field that two releases declare differently', () => {
       quarantined: 0,
     });
   });
+});
+
+it('a policy that was corrected before it was written holds as soon as a second region declares it', async () => {
+  const withTags = (tags: AnyPolicy): EntityTypes => release(typeOf('note', { ...oldFields, tags }));
+  const add = { field: 'tags', op: 'add', element: 'red' };
+  await deploy('us', withTags(counter()));
+  await everywhere();
+  await deploy('us', old);
+  await deploy('eu', withTags(addWinsSet()));
+  await everywhere();
+  await expect(write('eu', add)).rejects.toThrow(/another policy.* when a second region has this release/);
+  await deploy('ap', withTags(addWinsSet()));
+  await everywhere();
+  await write('eu', add);
+  expect(await everywhere()).toMatchObject({ value: { tags: ['red'] }, quarantined: 0 });
+});
+
+it('a type that two releases declare differently is applied when the region that has not written it gives in', async () => {
+  const withParcels = (more: Partial<EntityType>): EntityTypes =>
+    release(typeOf('note', oldFields), typeOf('parcel', { title: lastWriterWins() }, more));
+  const parcels = ['a:1', 'b:2', 'c:3', 'd:4'].map((id) => ({ type: 'parcel', id }));
+  await deploy('us', withParcels({}));
+  await world.clock.advance(2_000);
+  await deploy('eu', withParcels({ onDelete: 'delete-wins', partitionBy: { idBefore: ':' } }));
+  await world.clock.advance(2_000);
+  for (const parcel of parcels) await writeTo(parcel, 'eu', set('title', 'by eu'));
+  await world.clock.advance(2_000);
+  expect(await world.run(world.region('us').quarantine(100))).toHaveLength(parcels.length);
+  for (const region of ['us', 'ap']) await deploy(region, releases.get('eu')!);
+  for (const parcel of parcels)
+    expect(await everywhere(parcel)).toEqual({ value: { title: 'by eu' }, quarantined: 0 });
 });
 
 describe('a field whose policy was replaced', () => {
@@ -337,4 +557,30 @@ it('a value that was valid where it was written is applied everywhere, also when
   world.links.rejoin('us', regions);
   await world.clock.advance(20_000);
   expect(await everywhere()).toMatchObject({ value: { slots: { dentist: at } }, quarantined: 0 });
+});
+
+it('a faulty region that describes ever more fields does not stop replication between the others', async () => {
+  let round = 0;
+  const observe = (region: string, ports: RegionPorts): RegionPorts => {
+    if (region !== 'ap') return ports;
+    const send = ports.peers.sendHeartbeat.bind(ports.peers);
+    ports.peers.sendHeartbeat = (to, heartbeat) =>
+      send(to, { ...heartbeat, typeHashes: new Map([['note', `hash ${round}`]]) });
+    return ports;
+  };
+  world = await MemoryWorld.started({ regions, shards: 2, releases, observe });
+  world.changedResponses.set('ap', (request, response) => {
+    if (decodeRequest(request, testHashing).kind !== 'types') return response;
+    const fields = Array.from({ length: 600 }, (_, at) => [`field${round}_${at}`, counter()] as const);
+    const types = [describeType(typeOf('note', Object.fromEntries(fields)))];
+    return encodeResponse({ kind: 'types', types }, testHashing);
+  });
+  for (round = 1; round < 4; round += 1) await world.clock.advance(300);
+  world.links.isolate('ap', regions);
+  await deploy('us', next);
+  await write('eu', set('title', 'goes on'));
+  await world.clock.advance(1_000);
+  const { value } = await world.run(world.region('us').read(note, wait));
+  expect(value?.title).toBe('goes on');
+  expect(world.region('eu').types.get('note')?.fields.size).toBe(1_000);
 });

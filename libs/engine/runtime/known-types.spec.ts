@@ -1,25 +1,81 @@
-import { expect, it } from 'vitest';
-import { counter } from '@atoll/core/crdt/policies.js';
-import { describeType } from '@atoll/core/entity/type-compatibility.js';
+import { describe, expect, it } from 'vitest';
+import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { Field } from '@atoll/core/entity/entity-type.js';
+import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { likes } from '@atoll/simulation/memory-world.js';
-import { KnownTypes } from './known-types.js';
+import { descriptionsLengthMax, KnownTypes, type KnownTypesParts } from './known-types.js';
 
-it('a faulty region cannot make the heartbeats of others grow without limit', async () => {
-  const database = new MemoryDatabase({ region: 'us', actor: 'us~1', shards: 1, nowMillis: () => 0 });
-  const types = new KnownTypes(likes, {
-    log: new MemoryEventLog(database),
-    hashing: testHashing,
-    members: ['us', 'eu', 'ap'],
-  });
+const newLog = (): MemoryEventLog =>
+  new MemoryEventLog(new MemoryDatabase({ region: 'us', actor: 'us~1', shards: 1, nowMillis: () => 0 }));
+
+async function started(log: KnownTypesParts['log'] = newLog()): Promise<KnownTypes> {
+  const types = new KnownTypes(likes, { log, hashing: testHashing, members: ['us', 'eu', 'ap'] });
   await types.start();
-  const described = describeType({ ...likes.get('likes')!, fields: new Map([['n', { policy: counter() }]]) });
-  const many = Array.from({ length: 1_500 }, (_, at) => ({ ...described, name: `type${at}` }));
-  await types.learn('eu', many);
-  await types.learn('eu', many);
-  expect(types.ofUsers.size).toBe(1_000);
-  await types.learn('eu', [described]);
-  expect(types.ofUsers.get('likes')?.fields.has('n')).toBe(true);
+  return types;
+}
+
+const described = (name: string, fields: Readonly<Record<string, Field>>): TypeDescription =>
+  describeType({ ...likes.get('likes')!, name, fields: new Map(Object.entries(fields)) });
+const views = { policy: counter() };
+const fieldsOfLikes = (types: KnownTypes): readonly string[] => [
+  ...types.ofUsers.get('likes')!.fields.keys(),
+];
+
+it('keeps a field that was learned while a slow read of the stored descriptions was in progress', async () => {
+  const log = newLog();
+  const slowRead = Promise.withResolvers<void>();
+  const types = await started({
+    async learnTypes(added) {
+      const stored = await log.learnTypes(added);
+      if (added.length === 0) await slowRead.promise;
+      return stored;
+    },
+  });
+  const reading = types.readStored();
+  await types.learn('eu', [described('likes', { views })]);
+  slowRead.resolve();
+  await reading;
+  expect(fieldsOfLikes(types)).toEqual(['count', 'title', 'views']);
+});
+
+describe('a faulty region', () => {
+  const withDefault = (length: number): Field => ({ policy: lastWriterWins(), fallback: 'x'.repeat(length) });
+
+  it('cannot make the heartbeats of others grow without limit', async () => {
+    const types = await started();
+    const many = Array.from({ length: 1_500 }, (_, at) => described(`type${at}`, { views }));
+    await types.learn('eu', many);
+    await types.learn('eu', many);
+    expect(types.ofUsers.size).toBe(1_000);
+    await types.learn('eu', [described('likes', { views })]);
+    expect(fieldsOfLikes(types)).toContain('views');
+  });
+
+  it('cannot make the description of a type too long for a response', async () => {
+    const types = await started();
+    await types.learn('eu', [described('likes', { huge: withDefault(2_000_000), views })]);
+    expect(fieldsOfLikes(types)).toEqual(['count', 'title', 'views']);
+  });
+
+  it('cannot get more room by describing one type many times', async () => {
+    const types = await started();
+    const long = withDefault(600_000);
+    await types.learn('eu', [described('likes', { one: long }), described('likes', { other: long })]);
+    expect(fieldsOfLikes(types)).toHaveLength(3);
+  });
+
+  it('cannot make all descriptions longer than other regions compare', async () => {
+    const types = await started();
+    const long = withDefault(1_000_000);
+    await types.learn(
+      'eu',
+      Array.from({ length: 20 }, (_, at) => described(`type${at}`, { long })),
+    );
+    const all = types.describe([...types.ofUsers.keys()], Infinity);
+    expect(canonicalText(all).length).toBeLessThan(descriptionsLengthMax * 0.6);
+  });
 });

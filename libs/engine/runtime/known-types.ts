@@ -1,6 +1,7 @@
 import { membershipType } from '@atoll/core/consensus/records.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
+import type { Json } from '@atoll/core/encoding/json.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { withDescription } from '@atoll/core/entity/known-types.js';
 import {
@@ -12,11 +13,18 @@ import {
 import type { EventLog } from '../ports/event-log.js';
 import type { Hashing } from '../ports/record-auth.js';
 
-/** Length of all descriptions, so that a faulty region cannot fill the memory of others (INV-15). A type usually has 1,000 characters. */
+/** Length of the descriptions that a process keeps of each other region, to compare them (INV-15). A type usually has 1,000 characters. */
 export const descriptionsLengthMax = 16 * 1024 * 1024;
 
-/** Beyond this number, no types of other regions are learned: every heartbeat has a hash of each type. */
+/*
+ * Beyond these limits, nothing is learned from other regions. What a faulty region describes is stored for ever and passed on, and
+ * regions apply each other's events only after they have compared their descriptions. So the limits are well below what a
+ * response can hold, and what other regions keep.
+ */
 const typesMax = 1_000;
+const fieldsMax = 1_000;
+const typeLengthMax = 1024 * 1024;
+const learnedLengthMax = descriptionsLengthMax / 2;
 
 export interface KnownTypesParts {
   readonly log: Pick<EventLog, 'learnTypes'>;
@@ -39,6 +47,8 @@ export class KnownTypes {
   private readonly declaredBy = new Map<string, Map<string, ReadonlySet<string>>>();
   private readonly hashes = new WeakMap<EntityType, string>();
   private readonly learnedHandlers: (() => void)[] = [];
+  /** How often the database has returned descriptions that this process did not have. */
+  private changes = 0;
   private replace = (change: () => void): void => change();
 
   constructor(
@@ -97,7 +107,7 @@ export class KnownTypes {
       const type = this.known.get(name);
       if (!type) continue;
       const description = describeType(type);
-      length += canonicalText(description).length;
+      length += lengthOf(description);
       if (length > lengthMax && described.length > 0) break;
       described.push(description);
     }
@@ -105,42 +115,69 @@ export class KnownTypes {
   }
 
   /** Stores what the code declares, and reads what the region has learned. @throws LogUnavailable */
-  async start(): Promise<void> {
-    this.use(await this.parts.log.learnTypes([...this.declared.values()].map(describeType)));
+  start(): Promise<void> {
+    return this.storeAndUse([...this.declared.values()].map(describeType));
   }
 
   /** Reads what other processes of the region have learned or declared. @throws LogUnavailable */
-  async readStored(): Promise<void> {
-    this.use(await this.parts.log.learnTypes([]));
+  readStored(): Promise<void> {
+    return this.storeAndUse([]);
   }
 
   /** Stores and then uses what another region declares or has learned. @throws LogUnavailable */
   async learn(region: string, descriptions: readonly TypeDescription[]): Promise<void> {
-    let room = typesMax - this.known.size;
-    const learnable = descriptions.filter(({ name }) => this.known.has(name) || (room -= 1) >= 0);
+    const learnable = this.withinLimits(region, descriptions);
     const ofRegion = getOrPut(this.declaredBy, region, () => new Map<string, ReadonlySet<string>>());
     for (const { name, fields } of learnable) {
       const declared = Object.entries(fields).filter(([, { isLearned }]) => isLearned !== true);
       ofRegion.set(name, new Set(declared.map(([field]) => field)));
     }
-    const added = this.newOf(learnable.map((description) => learnedFrom(region, description)));
-    if (added.length > 0) this.use(await this.parts.log.learnTypes(added));
+    const added = learnable.map((one) => learnedFrom(region, one)).filter((one) => this.isNew(one));
+    if (added.length > 0) await this.storeAndUse(added);
     for (const { name } of learnable) this.update(name);
   }
 
-  /** The descriptions that have something which the stored ones lack, as far as there is room for them. */
-  private newOf(descriptions: readonly TypeDescription[]): readonly TypeDescription[] {
-    let length = 0;
-    for (const one of this.stored.values()) length += canonicalText(one).length;
-    return descriptions.filter((description) => {
-      const type = this.known.get(description.name);
-      const before = this.stored.get(description.name) ?? (type && describeType(type));
-      const joined = canonicalText(joinDescriptions(before, description));
-      if (joined === canonicalText(before ?? null) || length + joined.length > descriptionsLengthMax)
-        return false;
-      length += joined.length;
-      return true;
+  /** The descriptions, one per type, without the types and fields for which there is no room. */
+  private withinLimits(region: string, descriptions: readonly TypeDescription[]): readonly TypeDescription[] {
+    let typesLeft = typesMax - this.known.size;
+    let lengthLeft = learnedLengthMax - lengthOf([...this.stored.values()]);
+    const distinct = new Map(descriptions.map((one) => [one.name, one]));
+    const ofTypes = [...distinct.values()].filter(
+      ({ name }) => this.known.has(name) || (typesLeft -= 1) >= 0,
+    );
+    return ofTypes.map((description) => {
+      const before = this.stored.get(description.name);
+      const fieldsBefore = new Map(Object.entries(before?.fields ?? {}));
+      const joined = joinDescriptions(before, learnedFrom(region, description));
+      let fieldsLeft = fieldsMax - fieldsBefore.size;
+      let typeLengthLeft = typeLengthMax - lengthOf(before);
+      const fields = Object.entries(description.fields).filter(([name]) => {
+        const known = fieldsBefore.get(name);
+        const growth = lengthOf(joined.fields[name]) - lengthOf(known) + (known ? 0 : name.length);
+        if (growth <= 0) return true;
+        if (growth > Math.min(lengthLeft, typeLengthLeft) || (!known && (fieldsLeft -= 1) < 0)) return false;
+        lengthLeft -= growth;
+        typeLengthLeft -= growth;
+        return true;
+      });
+      return { ...description, fields: Object.fromEntries(fields) };
     });
+  }
+
+  /** Whether the description has something that the stored one lacks. */
+  private isNew(description: TypeDescription): boolean {
+    const before = this.stored.get(description.name);
+    return !before || canonicalText(joinDescriptions(before, description)) !== canonicalText(before);
+  }
+
+  /** @throws LogUnavailable */
+  private async storeAndUse(added: readonly TypeDescription[]): Promise<void> {
+    for (;;) {
+      const { changes } = this;
+      const stored = await this.parts.log.learnTypes(added);
+      // A concurrent call may have returned later descriptions. These ones would remove fields that are in use.
+      if (changes === this.changes) return this.use(stored);
+    }
   }
 
   private use(descriptions: readonly TypeDescription[]): void {
@@ -148,6 +185,7 @@ export class KnownTypes {
       (one) => canonicalText(this.stored.get(one.name) ?? null) !== canonicalText(one),
     );
     if (changed.length === 0) return;
+    this.changes += 1;
     const change = (): void => {
       for (const description of changed) {
         this.stored.set(description.name, description);
@@ -180,6 +218,10 @@ export class KnownTypes {
     this.known.set(name, type);
     this.withOwn.set(name, type);
   }
+}
+
+function lengthOf(json: Json | undefined): number {
+  return json === undefined ? 0 : canonicalText(json).length;
 }
 
 /** The description as the database of another region stores it. */
