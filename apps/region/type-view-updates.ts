@@ -53,7 +53,11 @@ export class TypeViewUpdates {
   private async change(): Promise<void> {
     const views = [...this.types.values()].map(({ name, fields }) => ({
       name,
-      fields: [...fields].map(([field, { policy }]) => ({ name: field, policy: policy.description })),
+      fields: [...fields].map(([field, { policy, declaredIn }]) => ({
+        name: field,
+        policy: policy.description,
+        isLearned: declaredIn !== undefined,
+      })),
     }));
     const { kept } = await this.log.createTypeViews(views);
     this.isComplete = !kept.some(({ isInUse }) => isInUse);

@@ -32,6 +32,7 @@ import {
   type PostgresEventLog,
   type PostgresEventLogOptions,
 } from './postgres-event-log.js';
+import type { ViewedField } from './view-columns.js';
 
 let database: ScratchDatabase;
 let sql: pg.Client;
@@ -326,6 +327,19 @@ describe('SQL views', () => {
       'x',
       'value',
     ]);
+  });
+
+  test('keep the type of a column when a rollback takes away the schema of its field', async () => {
+    const log = await open();
+    const writer = await Writer.of(log);
+    await writer.write({ entities: [{ ...entityRow(cart('1')), value: value({ cents: 250 }) }] });
+    const viewsOf = (field: ViewedField) => log.createTypeViews([{ name: 'cart', fields: [field] }]);
+    const learned = { name: 'cents', policy: lastWriterWins().policy.description, isLearned: true };
+    await viewsOf(learned);
+    await viewsOf({ name: 'cents', policy: lastWriterWins(z.int()).policy.description });
+    const { created } = await viewsOf(learned);
+    expect((await sql.query('select sum(cents) from atoll_data.cart')).rows).toEqual([{ sum: '250' }]);
+    expect(created).toEqual([]);
   });
 
   test('keep the rights of a read-only role when their type changes', async () => {

@@ -5,7 +5,7 @@ import { describeType, type TypeDescription } from '@atoll/core/entity/type-comp
 import { defineAtoll } from '@atoll/schema/define-atoll.js';
 import { entity, type EntityOptions, type Fields } from '@atoll/schema/entity.js';
 import { addWinsSet, counter, custom, lastWriterWins, orderedStatus } from '@atoll/schema/policies.js';
-import { cart, storedEvent, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
+import { cart, otherActor, storedEvent, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { DatabaseRefused } from './failures.js';
 import { openPostgresEventLog, type PostgresEventLog } from './postgres-event-log.js';
@@ -95,6 +95,18 @@ describe('a changed declaration', () => {
     await open(declared({ fields: { ...fields, tags: counter() } }));
     const log = await open(declared());
     expect((await stored(log))?.fields.tags?.policy).toEqual({ name: 'add-wins-set', version: 1 });
+  });
+
+  test('can be that of another region, whose events this one has only quarantined', async () => {
+    const writer = await Writer.of(await open(declared()));
+    const received = storedEvent({ dot: { actor: otherActor, seq: 1 }, entity: cart('1') });
+    const { dot, entity } = received.event;
+    await writer.write({
+      events: [received],
+      unapplied: [{ dot, entity, state: 'quarantined', reason: 'policy_mismatch' }],
+    });
+    const log = await open(declared({ onDelete: 'delete-wins' }));
+    expect((await stored(log))?.onDelete).toBe('delete-wins');
   });
 
   test('can change schemas and schema versions in both directions', async () => {

@@ -74,12 +74,18 @@ async function store(client: ClientBase, description: TypeDescription): Promise<
 /**
  * Whether the log has an event of the type, or one that changes the field. If not, it reads the whole log; this happens only
  * after an incompatible change of the declaration.
+ *
+ * Quarantined events do not count: no state depends on them, and they may wait for exactly this declaration.
  */
 async function isStored(client: ClientBase, type: string, field: string | undefined): Promise<boolean> {
   const { rows } = await client.query<{ found: boolean }>(
     `select exists (
        select 1 from atoll.event
        where entity_type = $1
+         and not exists (
+           select 1 from atoll.unapplied_event as unapplied
+           where (unapplied.shard, unapplied.actor, unapplied.seq) = (event.shard, event.actor, event.seq)
+             and unapplied.state = 'quarantined')
          and ($2::text is null or exists (
            select 1 from json_array_elements(convert_from(bytes, 'UTF8')::json -> 'changes') as change
            where change ->> 0 = $2))

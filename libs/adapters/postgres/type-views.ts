@@ -3,7 +3,7 @@ import { DatabaseError, type ClientBase } from 'pg';
 import type { Connections } from './connections.js';
 import { messageOf } from './failures.js';
 import { ensureSchema, lockSchema } from './migrate.js';
-import { columnExpression, type ViewedField } from './view-columns.js';
+import { columnExpression, type ColumnType, type ViewedField } from './view-columns.js';
 
 /** An entity type, as far as its view depends on it. */
 export interface ViewedType {
@@ -25,6 +25,13 @@ export interface KeptView {
   readonly isInUse: boolean;
 }
 
+interface ExistingView {
+  readonly view: string;
+  /** See `fingerprint`. */
+  readonly definition: string | null;
+  readonly columns: readonly (readonly [name: string, type: ColumnType])[];
+}
+
 /** Longest wait for a lock on a view. Other readers of the view wait meanwhile. */
 const lockMillisMax = 20;
 
@@ -35,7 +42,7 @@ const nameBytesMax = 63;
  * Creates a read-only view per entity type in schema `atoll_data`. Its columns are the id, each field with the type of its
  * values, and the whole value; a field named `id` or `value` is only part of the value. Deleted entities are left out.
  *
- * A view changes only when its type does, and keeps the rights of other roles. Views of types that are no longer declared are dropped.
+ * A view changes only when its type does, and keeps the rights of other roles. Views of other types are dropped.
  */
 export async function createTypeViews(
   connections: Connections,
@@ -45,10 +52,11 @@ export async function createTypeViews(
     await lockSchema(client);
     await ensureSchema(client, 'atoll_data');
     await client.query(`set local lock_timeout = ${lockMillisMax}`);
-    const { rows } = await client.query<{ view: string; definition: string | null }>(`
-      select relname as view, obj_description(oid, 'pg_class') as definition
+    const { rows } = await client.query<ExistingView>(`
+      select relname as view, obj_description(oid, 'pg_class') as definition,
+        array(select array[attname::text, atttypid::regtype::text] from pg_attribute where attrelid = pg_class.oid) as columns
       from pg_class where relnamespace = 'atoll_data'::regnamespace and relkind = 'v'`);
-    const existing = new Map(rows.map(({ view, definition }) => [view, definition]));
+    const existing = new Map(rows.map((row) => [row.view, row]));
     const wanted = new Map(types.map((type) => [shortened(type.name), type]));
 
     const created: string[] = [];
@@ -63,12 +71,13 @@ export async function createTypeViews(
       if (!wanted.has(view)) await attempt(view, `drop view atoll_data.${quoted(view)}`);
     }
     for (const [view, type] of wanted) {
-      const definition = fingerprint(type);
-      if (existing.get(view) === definition) continue;
+      const query = queryOf(type, new Map(existing.get(view)?.columns));
+      const definition = fingerprint(type, query);
+      if (existing.get(view)?.definition === definition) continue;
       const grants = existing.has(view) ? await readGrants(client, view) : [];
       const columns = columnsOf(type);
       const kept = grants.filter(({ column }) => column === null || columns.includes(column));
-      const statements = [viewSql(view, type, definition), ...kept.map(({ statement }) => statement)];
+      const statements = [viewSql(view, query, definition), ...kept.map(({ statement }) => statement)];
       if (await attempt(view, statements.join(';'))) created.push(view);
     }
     return { created, kept };
@@ -137,31 +146,34 @@ function isColumn({ name }: ViewedField): boolean {
   return name !== 'id' && name !== 'value';
 }
 
-/**
- * `offset 0` keeps Postgres from parsing the value again for each column. Without `security_barrier`, a function of the reader
- * could be called with rows of other types, before the filter.
- */
-function viewSql(view: string, type: ViewedType, definition: string): string {
-  const name = `atoll_data.${quoted(view)}`;
+/** `offset 0` keeps Postgres from parsing the value again for each column. */
+function queryOf(type: ViewedType, typesBefore: ReadonlyMap<string, ColumnType>): string {
   const columns = type.fields.filter(isColumn).map((field) => {
-    const expression = columnExpression('content.value', literal(field.name), field.policy);
-    return `${expression} as ${quoted(shortened(field.name))},`;
+    const column = shortened(field.name);
+    const expression = columnExpression('content.value', literal(field.name), field, typesBefore.get(column));
+    return `${expression} as ${quoted(column)},`;
   });
   return `
+    select entity.id, ${columns.join(' ')} content.value
+    from atoll.entity
+    cross join lateral (select convert_from(entity.value, 'UTF8')::jsonb as value offset 0) as content
+    where entity.type = ${literal(type.name)} and entity.value is not null`;
+}
+
+/** Without `security_barrier`, a function of the reader could be called with rows of other types, before the filter. */
+function viewSql(view: string, query: string, definition: string): string {
+  const name = `atoll_data.${quoted(view)}`;
+  return `
     drop view if exists ${name};
-    create view ${name} with (security_barrier) as
-      select entity.id, ${columns.join(' ')} content.value
-      from atoll.entity
-      cross join lateral (select convert_from(entity.value, 'UTF8')::jsonb as value offset 0) as content
-      where entity.type = ${literal(type.name)} and entity.value is not null;
+    create view ${name} with (security_barrier) as ${query};
     create trigger read_only instead of insert or update or delete on ${name}
       for each row execute function atoll.reject_write();
     comment on view ${name} is ${literal(definition)}`;
 }
 
-/** The comment on the view. It changes with the declaration, or with `viewSql`: then raise the number. */
-function fingerprint(type: ViewedType): string {
-  const hash = createHash('sha256').update(JSON.stringify([3, type.name, type.fields]));
+/** The comment on the view. It changes with the query, or with `viewSql`: then raise the number. */
+function fingerprint(type: ViewedType, query: string): string {
+  const hash = createHash('sha256').update(JSON.stringify([4, query]));
   return `Entities of type ${type.name}, kept by Atoll; read-only (${hash.digest('hex').slice(0, 16)})`;
 }
 

@@ -6,9 +6,11 @@ export interface ViewedField {
   readonly name: string;
   /** Name and options of the merge policy. */
   readonly policy: Json;
+  /** True if the code of this region does not declare the field. Then its schema is unknown. */
+  readonly isLearned?: boolean;
 }
 
-type ColumnType = 'bigint' | 'numeric' | 'text' | 'boolean' | 'jsonb';
+export type ColumnType = 'bigint' | 'numeric' | 'text' | 'boolean' | 'jsonb';
 
 const scalarColumns: Readonly<Record<ScalarType, ColumnType>> = {
   string: 'text',
@@ -37,11 +39,18 @@ const policyColumns: Readonly<Record<string, ColumnType>> = {
  *
  * @param value SQL expression of the entity's value, a `jsonb`
  * @param name SQL literal of the field's name
+ * @param typeBefore of the column in the present view
  */
-export function columnExpression(value: string, name: string, policy: Json): string {
+export function columnExpression(
+  value: string,
+  name: string,
+  field: ViewedField,
+  typeBefore: ColumnType | undefined,
+): string {
+  const { policy } = field;
   const isBounded = isObject(policy) && policy.name === 'bounded-counter';
   const text = isBounded ? `(${value} -> ${name} ->> 'value')` : `(${value} ->> ${name})`;
-  switch (columnTypeOf(policy)) {
+  switch (columnTypeOf(field, typeBefore)) {
     case 'text':
       return text;
     case 'boolean':
@@ -55,9 +64,11 @@ export function columnExpression(value: string, name: string, policy: Json): str
   }
 }
 
-function columnTypeOf(policy: Json): ColumnType {
+function columnTypeOf({ policy, isLearned }: ViewedField, typeBefore: ColumnType | undefined): ColumnType {
   if (!isObject(policy)) return 'jsonb';
   if (policy.name === 'last-writer-wins') {
+    // After a rollback, reports still use the type that the schema had.
+    if (isLearned === true) return typeBefore ?? 'jsonb';
     const accepted = scalarTypeOf(policy.schema ?? null);
     return accepted === undefined ? 'jsonb' : scalarColumns[accepted.type];
   }
