@@ -61,6 +61,9 @@ export const links = z
         incompatibleTypes: z.array(z.string()).meta({
           description: 'Types and fields that the two regions declare differently, as `cart` or `cart.note`',
         }),
+        incompatibleVersion: z.string().nullable().meta({
+          description: 'Names the protocol versions of both regions, if they do not work together',
+        }),
       }),
     ),
   })

@@ -57,7 +57,6 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
   const { region, problem, isolated, owned, stoppedStreams } = topology;
   // A process without shards receives no heartbeats.
   const silent = owned.length === 0 ? [] : links.filter(isSilent);
-  const stateOf = (text: string, runbook: string): HealthProblem => ({ text, runbook, isContact: false });
   return [
     ...silent.map((link) => ({
       text: `${region} receives no heartbeats from ${link.region}`,
@@ -68,12 +67,23 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
     ...stoppedStreams.map(({ dot, advice }) =>
       stateOf(`${region} stores nothing more from ${dot} on: ${advice}`, 'atoll-stream-blocked'),
     ),
-    ...links.flatMap((link) =>
-      link.incompatibleTypes.map((type) =>
-        stateOf(`${region} and ${link.region} declare ${type} differently`, 'atoll-policy-mismatch'),
-      ),
+    ...links.flatMap((link) => incompatibilitiesOf(region, link)),
+  ];
+}
+
+/** What keeps a region from applying the events of another one: its version of Atoll, or its declaration. */
+export function incompatibilitiesOf(region: string, link: LinkInfo): readonly HealthProblem[] {
+  const { incompatibleVersion, incompatibleTypes } = link;
+  return [
+    ...(incompatibleVersion ? [stateOf(incompatibleVersion, 'atoll-staleness-unknown')] : []),
+    ...incompatibleTypes.map((type) =>
+      stateOf(`${region} and ${link.region} declare ${type} differently`, 'atoll-policy-mismatch'),
     ),
   ];
+}
+
+function stateOf(text: string, runbook: string): HealthProblem {
+  return { text, runbook, isContact: false };
 }
 
 function textsOf(problems: readonly HealthProblem[]): HealthProblems {

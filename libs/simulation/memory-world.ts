@@ -6,6 +6,7 @@ import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import type { Memberships } from '@atoll/core/consensus/membership.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { limitsDefault, timingDefault, type Limits, type Timing } from '@atoll/engine/ports/limits.js';
+import type { ProtocolRange } from '@atoll/engine/ports/peers.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
 import type { CounterName } from '@atoll/engine/ports/telemetry.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
@@ -41,6 +42,8 @@ export interface MemoryWorldOptions {
   readonly skewMillis?: ReadonlyMap<string, number>;
   /** What the releases of single regions, or of processes such as `us#2`, declare. Read when they start. */
   readonly releases?: ReadonlyMap<string, EntityTypes>;
+  /** The protocol versions of single regions, or of processes. Read when they start. */
+  readonly protocols?: ReadonlyMap<string, ProtocolRange>;
   /** Regions that start only when the test calls `start`. Records published to their clusters are kept. */
   readonly notStarted?: readonly string[];
   /** Regions with a second process, `us#2`, which is hidden from other regions. */
@@ -174,7 +177,7 @@ export class MemoryWorld {
         nowMillis: () => this.clock.wallMillis(),
       });
     this.databases.set(region, database);
-    const { releases } = this.options;
+    const { releases, protocols } = this.options;
     const types = releases?.get(name) ?? releases?.get(region) ?? this.options.types ?? likes;
     database.declareTypes(types);
     const telemetry = new MemoryTelemetry();
@@ -224,6 +227,7 @@ export class MemoryWorld {
         members: this.network.regions,
         ...(this.options.strongMembers && { strongMembers: this.options.strongMembers }),
         preferredLeader: this.options.preferredLeader,
+        protocol: protocols?.get(name) ?? protocols?.get(region),
         limits: { ...limitsDefault, ...this.options.limits },
         timing: {
           ...timingDefault,

@@ -1,4 +1,5 @@
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
+import { ownProtocol, ProtocolVersions } from '@atoll/engine/runtime/protocol-versions.js';
 import type { RegionContext } from '@atoll/engine/runtime/region-context.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';
 import { ManualClock } from './manual-clock.js';
@@ -10,11 +11,13 @@ import { MemoryTelemetry } from './memory-telemetry.js';
  */
 export function regionContext(given: Partial<RegionContext>): RegionContext {
   const clock = given.clock ?? new ManualClock();
+  const telemetry = given.telemetry ?? new MemoryTelemetry();
   const context: Partial<RegionContext> = {
     clock,
     identity: { region: 'eu', actor: 'eu~1', shards: 1 },
     processId: 'eu-1',
-    telemetry: new MemoryTelemetry(),
+    telemetry,
+    protocolVersions: new ProtocolVersions(ownProtocol, { clock, telemetry, region: 'eu' }),
     progress: new ProgressSignal(clock),
     limits: limitsDefault,
     timing: timingDefault,

@@ -55,6 +55,7 @@ function heartbeatOf(region: string, number: number): Heartbeat {
         lastSeq: Number.MAX_SAFE_INTEGER,
       },
     ],
+    protocol: { version: 3, oldest: 2 },
     typeHashes: new Map([
       ['cart', 'ab12'],
       ['note', ''],

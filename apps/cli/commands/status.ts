@@ -8,7 +8,7 @@ import {
   type Topology,
 } from '@atoll/client/admin.js';
 import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
-import { isSilent } from '@atoll/client/health.js';
+import { incompatibilitiesOf, isSilent } from '@atoll/client/health.js';
 import type { RegionClient } from '@atoll/client/region-client.js';
 import { exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';
@@ -146,6 +146,8 @@ function show(answers: readonly RegionStatus[], output: Output): void {
     if (problem !== null) output.say(`\n${answer.region} is not ready: ${problem}`);
     for (const { dot, advice } of answer.up ? answer.topology.stoppedStreams : [])
       output.say(`\n${answer.region} stores nothing more of this stream, from ${dot} on: ${advice}`);
+    for (const link of answer.up ? answer.links : [])
+      for (const { text } of incompatibilitiesOf(answer.region, link)) output.say(`\n${text}`);
   }
   const members = answers.flatMap((answer) =>
     answer.up && answer.strong !== undefined ? [{ region: answer.region, strong: answer.strong }] : [],

@@ -44,9 +44,14 @@ it('has a runbook for each problem of a region', () => {
     ...{ region: 'us', problem: 'the disk is full', isolated: true, owned: [1] },
     stoppedStreams: [{ dot: 'eu~1:0:1', advice: 'look' }],
   } as unknown as Topology;
-  const link = { region: 'eu', lastHeartbeatMillisAgo: null, incompatibleTypes: ['cart'] };
+  const link = {
+    region: 'eu',
+    lastHeartbeatMillisAgo: null,
+    incompatibleTypes: ['cart'],
+    incompatibleVersion: '1, 3',
+  };
   const problems = [noResponseOf('ap'), ...problemsOf(topology, [link as unknown as LinkInfo])];
-  expect(problems).toHaveLength(6);
+  expect(problems).toHaveLength(7);
   for (const { runbook } of problems)
     expect(existsSync(new URL(`../../../docs/runbooks/${runbook}.md`, import.meta.url)), runbook).toBe(true);
 });

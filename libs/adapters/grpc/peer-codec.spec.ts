@@ -38,6 +38,7 @@ const heartbeat: Heartbeat = {
   ]),
   wallMillis: 1_700_000_000_000.25,
   renewals: { actor: 'eu~2', count: 5, signature: 's' },
+  protocol: { version: 3, oldest: 2 },
 };
 
 describe('encoding of heartbeats', () => {

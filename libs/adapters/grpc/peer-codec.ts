@@ -40,6 +40,8 @@ export interface HeartbeatMessage {
   readonly wallMillis: number;
   readonly renewals: number;
   readonly renewalsSignature: string;
+  readonly protocolVersion: number;
+  readonly oldestProtocolVersion: number;
 }
 
 /** `actor` is an index in the `actors` of the surrounding message, because each shard has a cursor of every actor. */
@@ -70,12 +72,15 @@ export function encodeHeartbeat(heartbeat: Heartbeat): HeartbeatMessage {
     wallMillis: heartbeat.wallMillis ?? 0,
     renewals: heartbeat.renewals?.count ?? 0,
     renewalsSignature: heartbeat.renewals?.signature ?? '',
+    protocolVersion: heartbeat.protocol?.version ?? 0,
+    oldestProtocolVersion: heartbeat.protocol?.oldest ?? 0,
   };
 }
 
 export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefined {
   const { region, actor, process, number, echoes, actors, comparisons, wallMillis } = message;
   const { renewals, renewalsSignature: signature } = message;
+  const { protocolVersion: version, oldestProtocolVersion: oldest } = message;
   if (!isCount(renewals) || signature.length > signatureLengthMax) return undefined;
   if (region === '' || process === '' || regionOf(actor) !== region || !isCount(number)) return undefined;
   if (!Number.isFinite(wallMillis) || wallMillis < 0) return undefined;
@@ -104,6 +109,7 @@ export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefine
     }),
     ...(wallMillis > 0 && { wallMillis }),
     ...(renewals > 0 && { renewals: { actor, count: renewals, signature } }),
+    ...(version > 0 && { protocol: { version, oldest } }),
   };
 }
 

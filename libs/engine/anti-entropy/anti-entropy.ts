@@ -125,15 +125,9 @@ export class AntiEntropy {
 
   /** A heartbeat or cursors that another process of this region relayed. */
   receiveRelayed(heartbeat: Heartbeat): void {
-    const { peerTracker, agreement } = this.parts;
-    const isRequested = heartbeat.number === requestedNumber;
-    if (isRequested) peerTracker.noteActor(heartbeat);
-    else {
-      peerTracker.received(heartbeat);
-      agreement.heartbeatReceived(heartbeat);
-    }
+    if (heartbeat.number !== requestedNumber) return this.accept(heartbeat);
+    this.parts.peerTracker.noteActor(heartbeat);
     this.process(heartbeat);
-    if (!isRequested) return;
     for (const { shard } of heartbeat.shards)
       if (this.parts.workQueue.stateOf(shard)) this.parts.missing.request(shard);
   }
@@ -204,10 +198,19 @@ export class AntiEntropy {
       this.context.telemetry.count('heartbeats_refused_total', { from: heartbeat.region });
       return;
     }
-    this.parts.peerTracker.received(heartbeat);
-    this.parts.agreement.heartbeatReceived(heartbeat);
-    this.process(heartbeat);
+    this.accept(heartbeat);
     this.relay(heartbeat);
+  }
+
+  /** Uses a heartbeat, unless its region runs an incompatible version. */
+  private accept(heartbeat: Heartbeat): void {
+    const { protocolVersions } = this.context;
+    const { peerTracker, agreement } = this.parts;
+    protocolVersions.heartbeatReceived(heartbeat);
+    if (protocolVersions.refusalOf(heartbeat.region) !== undefined) return agreement.forget(heartbeat.region);
+    peerTracker.received(heartbeat);
+    agreement.heartbeatReceived(heartbeat);
+    this.process(heartbeat);
   }
 
   /** The region has replaced the database of the sender: what that stores does not count any more (PROTOCOL §9). */

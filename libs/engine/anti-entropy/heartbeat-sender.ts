@@ -80,7 +80,7 @@ export class HeartbeatSender {
 
   /** Collects the echoes before it reads the cursors. Receivers rely on this order. */
   private async createHeartbeat(): Promise<Heartbeat | undefined> {
-    const { log, userTypes, knownTypes, processId: process } = this.context;
+    const { log, userTypes, knownTypes, protocolVersions, processId: process } = this.context;
     const { agreement, clockGuard } = this.parts;
     const echoes = this.echoes();
     const shards = await this.readOwnShards();
@@ -95,6 +95,7 @@ export class HeartbeatSender {
       ...head,
       echoes,
       shards,
+      protocol: protocolVersions.own,
       typeHashes,
       comparisons: agreement.comparisons(),
       ...(wallMillis !== undefined && { wallMillis }),

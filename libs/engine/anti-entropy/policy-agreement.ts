@@ -83,7 +83,15 @@ export class PolicyAgreement {
     const { userTypes, knownTypes } = this.context;
     for (const [name, type] of userTypes) if (typeHashes.get(name) !== knownTypes.hashOf(type)) return;
     for (const [other, differing] of comparisons)
-      if (other !== region && this.uncompared.has(other)) this.setDiffering(other, new Set(differing));
+      if (other !== region && this.uncompared.has(other) && !this.hasIncompatibleVersion(other))
+        this.setDiffering(other, new Set(differing));
+  }
+
+  /** The region runs an incompatible version. Its events wait until it has another one, and is compared again. */
+  forget(region: string): void {
+    this.uncompared.set(region, 0);
+    this.directlyCompared.delete(region);
+    this.refused.delete(region);
   }
 
   /**
@@ -104,7 +112,7 @@ export class PolicyAgreement {
       else isComplete = false;
       if (!known?.isExact) wanted.push(name);
     }
-    if (isComplete) {
+    if (isComplete && !this.hasIncompatibleVersion(region)) {
       this.directlyCompared.add(region);
       this.setDiffering(region, differing);
     }
@@ -223,6 +231,7 @@ export class PolicyAgreement {
     const passedMillis = Math.min(nowMillis - (this.lastTickMillis ?? nowMillis), tickMillisMax);
     this.lastTickMillis = nowMillis;
     for (const [region, before] of [...this.uncompared]) {
+      if (this.hasIncompatibleVersion(region)) continue;
       const silentMillis = before + passedMillis;
       this.uncompared.set(region, silentMillis);
       if (silentMillis < this.context.timing.policyGraceMillis) continue;
@@ -253,6 +262,10 @@ export class PolicyAgreement {
     const refused = this.refused.get(regionOf(dot.actor));
     if (refused === undefined || refused.size === 0) return false;
     return refused.has(type) || changes.some(({ field }) => refused.has(`${type}.${field}`));
+  }
+
+  private hasIncompatibleVersion(region: string): boolean {
+    return this.context.protocolVersions.refusalOf(region) !== undefined;
   }
 
   private refusedBy(region: string): readonly string[] {

@@ -63,9 +63,10 @@ export class ConsensusRpc {
    * operator are audited here, too: its own audit may be missing if it was taken over.
    */
   handleRequest(region: string, payload: Uint8Array): Promise<Uint8Array> {
-    const { hashing, clock, telemetry, knownTypes } = this.context;
+    const { hashing, clock, telemetry, knownTypes, protocolVersions } = this.context;
     const { strongReadRpc } = this.parts;
     return this.respond(async () => {
+      protocolVersions.checkCompatible(region);
       const request = decodeRequest(payload, hashing);
       if (request.kind === 'read') return strongReadRpc.serve(request, true);
       if (request.kind === 'types') {

@@ -65,9 +65,10 @@ export class LeaderTracker {
     private readonly context: RegionContext,
     private readonly parts: LeaderTrackerParts,
   ) {
-    context.peers.onNotification((region, payload) =>
-      this.receive(region, decodeNotification(payload, context.hashing), true),
-    );
+    context.peers.onNotification((region, payload) => {
+      if (context.protocolVersions.refusalOf(region) !== undefined) return;
+      this.receive(region, decodeNotification(payload, context.hashing), true);
+    });
   }
 
   acquired(state: ShardState): void {

@@ -271,6 +271,7 @@ export class EscrowTransfers {
    * @throws OperatingError if the outcome is unknown; a refusal is in the response
    */
   async grant({ entity, field, side, to, need, want, mutationId }: EscrowRequest): Promise<EscrowResponse> {
+    this.context.protocolVersions.checkCompatible(regionOf(to));
     const command: Command = {
       ...{ entity, kind: 'update', mutationId },
       operations: [{ field, op: 'grant', to, of: side, need, want }],

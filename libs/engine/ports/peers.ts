@@ -36,6 +36,12 @@ export interface Echo {
   readonly delayMillis: number;
 }
 
+/** The version of the protocol that a build of Atoll has, and the oldest one that it works with (PROTOCOL §12). */
+export interface ProtocolRange {
+  readonly version: number;
+  readonly oldest: number;
+}
+
 export interface Heartbeat {
   readonly region: string;
   readonly actor: Actor;
@@ -59,6 +65,8 @@ export interface Heartbeat {
   readonly wallMillis?: number;
   /** Absent before the first renewal. */
   readonly renewals?: SignedRenewals;
+  /** Absent: version 1. */
+  readonly protocol?: ProtocolRange;
 }
 
 /** What a region stores of a shard, read after the request arrived (PROTOCOL §1). */

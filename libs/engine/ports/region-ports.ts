@@ -3,7 +3,7 @@ import type { Memberships } from '@atoll/core/consensus/membership.js';
 import type { Limits, Timing } from './limits.js';
 import type { Clock } from './clock.js';
 import type { EventLog } from './event-log.js';
-import type { Peers, LocalProcesses } from './peers.js';
+import type { Peers, LocalProcesses, ProtocolRange } from './peers.js';
 import type { Hashing, Random, RecordAuth, TokenAuth } from './record-auth.js';
 import type { Telemetry } from './telemetry.js';
 import type { Transport } from './transport.js';
@@ -40,6 +40,8 @@ export interface RegionProcessConfig {
   readonly strongMembers?: Memberships;
   /** The region that leads strong shards whenever it can. Absent: leaders stay where they are. */
   readonly preferredLeader?: string | undefined;
+  /** Absent: that of this build. */
+  readonly protocol?: ProtocolRange | undefined;
   readonly limits: Limits;
   readonly timing: Timing;
 }

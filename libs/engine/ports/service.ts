@@ -249,6 +249,8 @@ export interface LinkStatus {
   readonly publishBacklog: number;
   /** Types and fields that the two regions declare differently, as `cart` or `cart.note`. */
   readonly incompatibleTypes: readonly string[];
+  /** Names the protocol versions of both regions, if they do not work together. */
+  readonly incompatibleVersion: string | null;
 }
 
 /** A stream of another region of which nothing more is stored until an operator acts (INV-8). */

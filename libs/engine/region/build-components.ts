@@ -13,6 +13,7 @@ import { ProcessRequests } from '../protocol/process-requests.js';
 import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
 import { KnownTypes } from '../runtime/known-types.js';
+import { ownProtocol, ProtocolVersions } from '../runtime/protocol-versions.js';
 import { LinkDelays } from '../runtime/link-delays.js';
 import { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -130,7 +131,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig)
 
 function createContext(
   ports: RegionPorts,
-  { types: declared, closedRegions = [], ...config }: RegionProcessConfig,
+  { types: declared, closedRegions = [], protocol = ownProtocol, ...config }: RegionProcessConfig,
 ): RegionContext {
   const knownTypes = new KnownTypes(declared, { ...ports, members: config.members });
   return {
@@ -138,6 +139,7 @@ function createContext(
     ...config,
     identity: ports.log.identity,
     origins: [...config.members, ...closedRegions],
+    protocolVersions: new ProtocolVersions(protocol, { ...ports, region: ports.log.identity.region }),
     knownTypes,
     userTypes: knownTypes.ofUsers,
     types: knownTypes.all,

@@ -109,6 +109,7 @@ export class StatusReader {
       behindThere,
       publishBacklog: publisher.backlog(region),
       incompatibleTypes: agreement.incompatibleWith(region),
+      incompatibleVersion: this.context.protocolVersions.refusalOf(region) ?? null,
     };
   }
 
