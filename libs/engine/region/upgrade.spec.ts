@@ -99,6 +99,16 @@ describe('a region that skips a version', () => {
     expect(await likeEverywhere()).toEqual([2, 2, 3]);
   });
 
+  it('stays refused, also when it has stopped', async () => {
+    await upgrade('us', third);
+    await increment('us', 'likes');
+    await world.clock.advance(1_000);
+    await world.run(world.region('us').stop());
+    await world.clock.advance(15_000);
+    expect(world.cursorOf('eu', 'us', 'likes', '1').applied).toBe(0);
+    expect(world.count('policy_unverified_total')).toBe(0);
+  });
+
   it('does not keep the others from writing strong types', async () => {
     await world.clock.advance(5_000);
     await world.run(world.region('us').handover(world.shardOf('seats', '1'), 'us', false));

@@ -164,6 +164,22 @@ export const interfaceMutants = [
     caughtBy: unit('libs/core/entity/type-compatibility.spec.ts', 'have the fields and statuses of both'),
   },
   {
+    name: 'api: a slow read of the stored descriptions removes a learned field',
+    rule: '§12',
+    file: 'libs/engine/runtime/known-types.ts',
+    find: 'if (changes === this.changes) return',
+    replace: 'if (changes <= this.changes) return',
+    caughtBy: unit('libs/engine/runtime/known-types.spec.ts', 'while a slow read'),
+  },
+  {
+    name: 'api: events of a region with an incompatible version are accepted after a timeout',
+    rule: '§12',
+    file: 'libs/engine/anti-entropy/policy-agreement.ts',
+    find: 'return this.context.protocolVersions.refusalOf(region) !== undefined;',
+    replace: 'return this.context.protocolVersions.refusalOf(region) === region;',
+    caughtBy: unit('libs/engine/region/upgrade.spec.ts', 'also when it has stopped'),
+  },
+  {
     name: 'api: an entity keeps the value of a policy that was replaced',
     rule: '§12',
     file: 'libs/engine/batch/batch-entities.ts',
