@@ -103,7 +103,7 @@ const conflict = { field: 'state', low: dot, high: { actor: 'us~1', seq: 1 }, pl
 const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonly kind: Kind }> } = {
   promise: { kind: 'promise', shard: 0, epoch },
   prevote: { kind: 'prevote', shard: 0, epoch, candidate: 'eu' },
-  confirm: { kind: 'confirm', shard: 0 },
+  confirm: { kind: 'confirm', shard: 0, actor: 'eu~1' },
   campaign: { kind: 'campaign', shard: 0, stopped: 'ap' },
   status: { kind: 'status', shard: 0 },
   handover: { kind: 'handover', shard: 0, to: 'us', force: false },
@@ -122,7 +122,7 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
   types: { kind: 'types', names: ['payment'] },
   remove: { kind: 'remove', shard: 0, region: 'ap', actors: ['ap~1'] },
   removal: { kind: 'removal', shard: 0, region: 'ap' },
-  join: { kind: 'join', shard: 0, succession },
+  join: { kind: 'join', shard: 0, succession, lastSeqs: [['eu~1', 1]] },
   database: { kind: 'database' },
   read: {
     ...{ kind: 'read', mayForward: false, waitMillis: 200 },
@@ -151,9 +151,9 @@ const refusal = new OperatingError('too_large', 'x', {
 });
 const partOutcome = { dot, seen: vector, changed: true };
 const responses: { readonly [Kind in Response['kind']]: Extract<Response, { readonly kind: Kind }> } = {
-  promised: { kind: 'promised', granted: false, promised: epoch, position, stored: vector },
+  promised: { kind: 'promised', granted: false, promised: epoch, position, stored: vector, actor: 'eu~1' },
   prevoted: { kind: 'prevoted', granted: false, promised: epoch },
-  confirmed: { kind: 'confirmed', promised: epoch },
+  confirmed: { kind: 'confirmed', promised: epoch, actor: 'eu~1' },
   leader: { kind: 'leader', region: 'eu', epoch },
   status: { kind: 'status', promised: epoch, decided: epoch, leader: 'eu' },
   mode: { kind: 'mode', mode: 'strong', phase: 0, closed: ['eu'] },
@@ -172,10 +172,11 @@ const responses: { readonly [Kind in Response['kind']]: Extract<Response, { read
   joined: {
     kind: 'joined',
     isAccepted: false,
-    known: ['eu~1'],
+    actor: 'eu~1',
     promised: epoch,
     stored: vector,
-    removed: ['ap'],
+    removed: [['ap', ['ap~1']]],
+    lastSeqs: [['ap~1', 1]],
     successions: [succession],
   },
   database: {

@@ -13,7 +13,6 @@ import type { MissingRange, MissingRanges } from '../replication/missing-ranges.
 import type { PolicyAgreement } from './policy-agreement.js';
 import type { HeartbeatSender } from './heartbeat-sender.js';
 import type { LostCommits } from './lost-commits.js';
-import type { Successions } from './successions.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface AntiEntropyParts {
@@ -26,7 +25,6 @@ export interface AntiEntropyParts {
   readonly missing: MissingRanges;
   readonly peerTracker: PeerTracker;
   readonly lostCommits: Pick<LostCommits, 'reported'>;
-  readonly successions: Pick<Successions, 'reported'>;
   /** Heartbeats are relayed to the owners of the shards that they report. */
   readonly owners: ShardOwners;
 }
@@ -225,11 +223,12 @@ export class AntiEntropy {
   /** What regions report is kept in memory, so its size has a limit (INV-15). */
   private isPlausible(shards: readonly ShardHeartbeat[]): boolean {
     const { limits, log, origins } = this.context;
-    const actorsMax = limits.actorsPerRegionMax * origins.length;
-    return shards.every(
-      ({ shard, stored, applied }) =>
-        shard < log.identity.shards && stored.size <= actorsMax && applied.size <= actorsMax,
-    );
+    const { owners, workQueue } = this.parts;
+    return shards.every(({ shard, stored, applied }) => {
+      const endedCount = (workQueue.stateOf(shard) ?? owners.ownerOf(shard))?.actors.lastSeqs.size ?? 0;
+      const actorsMax = limits.actorsPerRegionMax * origins.length + endedCount;
+      return shard < log.identity.shards && stored.size <= actorsMax && applied.size <= actorsMax;
+    });
   }
 
   private process(heartbeat: Heartbeat): void {
@@ -246,9 +245,10 @@ export class AntiEntropy {
     heartbeat: Pick<Heartbeat, 'region' | 'actor'>,
     report: ShardHeartbeat,
   ): void {
+    // Responses to cursor requests and relayed heartbeats were not checked yet.
+    if (isReplaced(state.actors, heartbeat.actor)) return;
     for (const [actor, upTo] of report.stored) this.noteStored(heartbeat.region, state.shard, actor, upTo);
     this.parts.peerTracker.report(state, heartbeat, report);
-    this.parts.successions.reported(state, heartbeat, report);
     const ownActor = this.context.identity.actor;
     this.parts.lostCommits.reported(heartbeat.region, state, seqOf(report.stored, ownActor));
   }

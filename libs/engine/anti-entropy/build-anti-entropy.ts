@@ -20,7 +20,7 @@ export function buildAntiEntropy(
   context: RegionContext,
   {
     owned: { workQueue, owners, horizon, clockGuard },
-    replication: { missing, peerTracker, proofs, receiver, stable },
+    replication: { consumer, missing, peerTracker, proofs, receiver, stable },
     agreement,
     links,
   }: {
@@ -30,18 +30,16 @@ export function buildAntiEntropy(
     readonly links: LinkDelays;
   },
 ) {
-  const cursors = new RegionCursors(context, { workQueue, missing });
+  const cursors = new RegionCursors(context, { workQueue, missing, owners });
   const staleness = new Staleness(context, { links, cursors });
   cursors.onReading((reading) => staleness.readFromDatabase(reading));
   const heartbeatSender = new HeartbeatSender(context, {
     ...{ workQueue, cursors, staleness, agreement, clockGuard, owners },
   });
   const lostCommits = new LostCommits(context, { proofs });
-  const successions = new Successions(context, { receiver, peerTracker });
   const antiEntropy = new AntiEntropy(context, {
     ...{
       lostCommits,
-      successions,
       workQueue,
       receiver,
       agreement,
@@ -53,13 +51,15 @@ export function buildAntiEntropy(
       owners,
     },
   });
+  const dependencies = new DependencyWatch(context, { workQueue, cursors, antiEntropy });
+  const successions = new Successions(context, { consumer, receiver, peerTracker, dependencies });
   return {
     cursors,
     staleness,
     antiEntropy,
     lostCommits,
     successions,
-    dependencies: new DependencyWatch(context, { workQueue, cursors, antiEntropy }),
+    dependencies,
     mutationLogCleaner: new MutationLogCleaner(context, { workQueue, stable, horizon }),
     escrowKnowledge: new EscrowKnowledge(context, { staleness }),
   };

@@ -1,5 +1,5 @@
-import { regionOf } from '@atoll/core/clocks/dot.js';
-import type { UnappliedRow } from '../ports/event-log.js';
+import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
+import { isLost, type UnappliedRow } from '../ports/event-log.js';
 import type { AntiEntropy } from './anti-entropy.js';
 import type { RegionCursors } from './region-cursors.js';
 import type { WorkQueue } from '../executor/work-queue.js';
@@ -14,7 +14,7 @@ export interface DependencyWatchParts {
 
 /**
  * Replays events that wait for causal dependencies in other shards, when these have been applied (PROTOCOL
- * §3).
+ * §3). Also replays events that wait for one that was lost (PROTOCOL §9).
  *
  * Dependencies always precede the events that depend on them, so there can be no deadlock.
  */
@@ -32,10 +32,12 @@ export class DependencyWatch {
 
   /** A shard was acquired or committed to. @param arrived events that are unapplied since this commit */
   committed(state: ShardState, arrived: Iterable<UnappliedRow>): void {
-    for (const { waitsForShard, waitsFor, dot } of arrived) {
-      if (waitsForShard === undefined || waitsFor === undefined) continue;
-      this.dependentShards.add(state.shard);
-      this.parts.antiEntropy.reportDependency(waitsForShard, waitsFor, regionOf(dot.actor));
+    for (const { waitsForShard, waitsFor, dot, entity } of arrived) {
+      if (waitsFor === undefined) continue;
+      if (waitsForShard !== undefined) {
+        this.dependentShards.add(state.shard);
+        this.parts.antiEntropy.reportDependency(waitsForShard, waitsFor, regionOf(dot.actor));
+      } else if (isFinal(state, waitsFor)) this.parts.workQueue.replay(state.shard, entity);
     }
     if (this.dependentShards.size === 0) return;
     // The dependencies may have been applied before this shard was added to `dependentShards`.
@@ -43,6 +45,12 @@ export class DependencyWatch {
       for (const shard of [...state.unapplied.dependencyShards()]) this.replayCovered(shard);
     this.replayCovered(state.shard);
     this.startPolling();
+  }
+
+  /** It is known now where further streams of the shard end. */
+  streamsEnded(state: ShardState): void {
+    this.committed(state, state.unapplied.rows());
+    this.context.progress.notify();
   }
 
   /** Another process owns the shard from now on. Its cursors are polled if events wait for them. */
@@ -96,4 +104,11 @@ export class DependencyWatch {
     }
     return shards;
   }
+}
+
+/** Whether the event belongs to a stream that has ended, and will not arrive any more: it is lost, or stored and perhaps discarded. */
+function isFinal({ actors: { lastSeqs }, cursors }: ShardState, dot: Dot): boolean {
+  return (
+    isLost(lastSeqs, dot) || (lastSeqs.has(dot.actor) && dot.seq <= (cursors.get(dot.actor)?.stored ?? 0))
+  );
 }

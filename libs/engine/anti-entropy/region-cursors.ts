@@ -2,12 +2,14 @@ import type { Actor } from '@atoll/core/clocks/dot.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { firstUncovered, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import {
   appliedVector,
   causalVector,
   settledVector,
   storedVector,
+  withLostEvents,
   type ShardState,
 } from '../shard/shard-state.js';
 import type { MissingRanges } from '../replication/missing-ranges.js';
@@ -25,6 +27,7 @@ export interface CursorReading {
 export interface RegionCursorsParts {
   readonly workQueue: WorkQueue;
   readonly missing: Pick<MissingRanges, 'request'>;
+  readonly owners: Pick<ShardOwners, 'ownerOf'>;
 }
 
 /** `settled`: applied, or quarantined until an operator acts. */
@@ -89,7 +92,9 @@ export class RegionCursors {
     const state = this.parts.workQueue.stateOf(shard);
     if (state) return ownedVector[which](state);
     const rows = this.others.get(shard);
-    return rows ? vectorOf(rows, which) : emptyVector;
+    const vector = rows ? vectorOf(rows, which) : emptyVector;
+    const actors = which === 'causal' ? this.parts.owners.ownerOf(shard)?.actors : undefined;
+    return actors ? withLostEvents(vector, actors) : vector;
   }
 
   /** Cursors of all shards. */

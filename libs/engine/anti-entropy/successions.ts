@@ -1,25 +1,34 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
-import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { ShardActors, Succession } from '../ports/event-log.js';
-import type { Heartbeat, ShardHeartbeat } from '../ports/peers.js';
+import { isReplaced, type ShardActors, type Succession } from '../ports/event-log.js';
 import type { JoinResponse } from '../protocol/messages.js';
-import { isSignedSuccession } from '../protocol/succession.js';
+import { isSignedSuccession, signSuccession } from '../protocol/succession.js';
+import type { Consumer } from '../replication/consumer.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { Receiver } from '../replication/receiver.js';
-import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
+import type { DependencyWatch } from './dependency-watch.js';
 
 export interface SuccessionsParts {
+  readonly consumer: Pick<Consumer, 'isBehind'>;
   readonly receiver: Pick<Receiver, 'actorsChanged' | 'hasBuffered' | 'hasQueued'>;
   readonly peerTracker: Pick<PeerTracker, 'forgetApplied'>;
+  readonly dependencies: Pick<DependencyWatch, 'streamsEnded'>;
 }
+
+type LastSeqs = ShardActors['lastSeqs'];
+
+/** By region that an operator has removed: its databases. */
+export type RemovedActors = ReadonlyMap<string, readonly Actor[]>;
 
 /** What was read of the local Kafka cluster since the first call of `hasReadKafka` for a subject. */
 interface Reading {
   readonly subject: string;
   readonly sinceMillis: number;
+  /** The last call at which the cluster responded. */
+  connectedMillis: number;
   /** Regions whose topics may have records that were there at that time. */
   readonly unread: Set<string>;
 }
@@ -39,54 +48,67 @@ export class Successions {
   /** By shard and region. */
   private readonly reading = new WeakMap<ShardState, Map<string, Reading>>();
   private readonly saving = new WeakMap<ShardState, Promise<unknown>>();
-  /** Shards in which a report of another region is being saved. */
-  private readonly reporting = new WeakSet<ShardState>();
-  private acceptedHandler: (state: ShardState) => void = () => undefined;
+  private askedHandler: (state: ShardState) => void = () => undefined;
 
   constructor(
     private readonly context: RegionContext,
     private readonly parts: SuccessionsParts,
   ) {}
 
-  /** Calls the handler whenever a database was accepted in a shard. */
-  onAccepted(handler: (state: ShardState) => void): void {
-    this.acceptedHandler = handler;
+  /** Calls the handler whenever a database asks that is not accepted in a shard yet. */
+  onAsked(handler: (state: ShardState) => void): void {
+    this.askedHandler = handler;
   }
 
   /**
-   * Answers a region that asks for its new database. The region repeats the request until it is accepted.
+   * Answers a region that asks for its new database. The region repeats the request until it is accepted, and until the response
+   * has `lastSeqs`.
    *
-   * @throws OperatingError permission_denied if the region has not signed it; database_replaced if a later database was accepted
+   * @param lastSeqs where the earlier databases end; empty until the new one has all of their events
+   * @throws OperatingError permission_denied if the region has not signed it; database_replaced if it was replaced or removed
    */
-  async handle(state: ShardState, succession: Succession): Promise<JoinResponse> {
-    const { actor } = succession;
+  async handle(state: ShardState, succession: Succession, lastSeqs: LastSeqs): Promise<JoinResponse> {
+    const { actor, replaces, signature } = succession;
     const region = regionOf(actor);
-    const isOfRegion = succession.replaces.every((one) => regionOf(one) === region);
-    const isMember = this.context.peers.regions.includes(region);
-    if (!isMember || !isOfRegion || !isSignedSuccession(succession, this.context))
+    if (!this.isValid(succession))
       throw new OperatingError('permission_denied', `region '${region}' has not signed this request`);
+    if (isReplaced(state.actors, actor))
+      throw new OperatingError('database_replaced', `this database of '${region}' was replaced or removed`);
     const accepted = state.actors.successions.get(region);
-    if (accepted?.actor !== actor) {
-      if (accepted?.replaces.includes(actor) === true)
-        throw new OperatingError('database_replaced', `region '${region}' has replaced this database`);
-      const known = earlierActors(state, region, actor);
-      const isComplete = known.every((one) => succession.replaces.includes(one));
-      if (!isComplete || !this.hasReadKafkaFor(state, succession))
-        return this.response(state, { isAccepted: false, known });
-      const accept = ({ successions, removed, ...rest }: ShardActors): ShardActors => ({
-        ...rest,
-        successions: new Map(successions).set(region, succession),
-        removed: new Map([...removed].filter(([one]) => one !== region)),
-      });
-      if (!(await this.endStreams(state, region, succession.replaces, accept)))
-        return this.response(state, { isAccepted: false, known });
-      this.context.telemetry.log('info', 'accepted a new database of another region', {
-        shard: state.shard,
-        actor,
-      });
-      this.acceptedHandler(state);
-    }
-    return this.response(state, { isAccepted: true, known: [] });
+    if (accepted?.actor !== actor) this.askedHandler(state);
+    // The signature also differs if the region has found further earlier databases.
+    const isAccepted = accepted?.signature === signature || (await this.accept(state, succession));
+    const reported = [...lastSeqs].filter(([one]) => isAccepted && replaces.includes(one));
+    // Also without a report: the response has to show a change that is being saved.
+    await this.change(state, (actors) => withLastSeqs(actors, reported));
+    return this.response(state, isAccepted);
+  }
+
+  private isValid(succession: Succession): boolean {
+    const region = regionOf(succession.actor);
+    return (
+      this.context.peers.regions.includes(region) &&
+      succession.replaces.every((one) => regionOf(one) === region) &&
+      isSignedSuccession(succession, this.context)
+    );
+  }
+
+  /** @returns false if it is too early, or the succession does not name all earlier databases that this region knows */
+  private async accept(state: ShardState, succession: Succession): Promise<boolean> {
+    const { actor, replaces } = succession;
+    const region = regionOf(actor);
+    const isComplete = earlierActors(state, region, actor).every((one) => replaces.includes(one));
+    if (!isComplete || !this.hasReadKafkaFor(state, succession)) return false;
+    const accept = ({ successions, removed, ...rest }: ShardActors): ShardActors => ({
+      ...rest,
+      successions: new Map(successions).set(region, succession),
+      removed: new Map([...removed].filter(([one]) => one !== region)),
+    });
+    if (!(await this.change(state, accept, replaces))) return false;
+    this.parts.peerTracker.forgetApplied(state.shard, region);
+    const { shard } = state;
+    this.context.telemetry.log('info', 'accepted a new database of another region', { shard, actor });
+    return true;
   }
 
   /**
@@ -95,126 +117,125 @@ export class Successions {
    * @param known the databases of the region, as far as other shards and heartbeats show them
    */
   async remove(state: ShardState, region: string, known: readonly Actor[]): Promise<JoinResponse> {
-    if (!state.actors.removed.has(region)) {
-      const actors = [...new Set([...actorsOf(state, region), ...known])];
-      const isRead = this.hasReadKafka(state, region);
+    if (!state.actors.removed.has(region) && this.hasReadKafka(state, region)) {
+      const ended = [...new Set([...actorsOf(state, region), ...known])];
       const remove = ({ removed, ...rest }: ShardActors): ShardActors => ({
         ...rest,
-        removed: new Map(removed).set(region, { actors, isComplete: false }),
+        removed: new Map(removed).set(region, { actors: ended, isComplete: false }),
       });
-      if (!isRead || !(await this.endStreams(state, region, actors, remove)))
-        return this.response(state, { isAccepted: false, known: [] });
+      if (await this.change(state, remove, ended)) this.parts.peerTracker.forgetApplied(state.shard, region);
     }
-    return this.removal(state, region);
+    return this.response(state, state.actors.removed.has(region));
   }
 
-  /** Answers a region that continues without another one: whether this region has removed it, and what it stores. */
+  /** Whether an operator has removed the region here, or has begun to. */
+  isRemoving(state: ShardState, region: string): boolean {
+    return state.actors.removed.has(region) || this.reading.get(state)?.get(region)?.subject === region;
+  }
+
+  /**
+   * Answers a region that continues without another one: whether this region has removed it, and what it stores. A new database
+   * takes part when it stores what it had before.
+   */
   removal(state: ShardState, region: string): JoinResponse {
-    const isAccepted = state.actors.isJoined && state.actors.removed.has(region);
-    return this.response(state, { isAccepted, known: [] });
+    return this.response(state, state.mayVote && state.actors.removed.has(region));
   }
 
   /** This region has everything that is left of the events of a removed one. */
-  completeRemoval(state: ShardState, region: string): Promise<void> {
-    return this.change(state, (actors) => {
+  async completeRemoval(state: ShardState, region: string): Promise<void> {
+    await this.change(state, (actors) => {
       const removal = actors.removed.get(region);
       if (!removal) return actors;
       // The other regions may have had events of further databases.
       const ended = [...new Set([...removal.actors, ...actorsOf(state, region)])];
       return {
-        ...actors,
+        ...withLastSeqs(actors, storedSeqs(state, ended)),
         removed: new Map(actors.removed).set(region, { actors: ended, isComplete: true }),
-        lastSeqs: withLastSeqs(actors, ended, storedVector(state)),
       };
     });
   }
 
   /**
-   * This region's database has joined. It has everything that is left of the actors that it replaces.
-   *
-   * @param removed regions that all others have removed
+   * A new database learns from the other regions where the streams of replaced and removed databases end, and which databases have
+   * replaced them. One that is still joining asks by itself, so that this region first reads its Kafka.
    */
-  joined(state: ShardState, replaces: readonly Actor[], removed: readonly string[]): Promise<void> {
-    const removals = removed.map(
-      (region) => [region, { actors: actorsOf(state, region), isComplete: false }] as const,
-    );
-    return this.change(state, (actors) => ({
-      ...actors,
-      isJoined: true,
-      removed: new Map(removals),
-      lastSeqs: withLastSeqs(actors, replaces, storedVector(state)),
-    }));
+  async learn(state: ShardState, responses: readonly JoinResponse[], removed: RemovedActors): Promise<void> {
+    const { region, actor } = this.context.identity;
+    const successions = responses.flatMap((one) => one.successions).filter((one) => this.isValid(one));
+    const replaced = successions.flatMap(({ replaces }) => replaces);
+    const current = responses.filter((one) => !replaced.includes(one.actor));
+    const ended = new Set([
+      ...replaced,
+      ...earlierActors(state, region, actor),
+      ...[...removed.values()].flat(),
+    ]);
+    await this.change(state, (before) => {
+      const lastSeqs = [...ended].flatMap((one) => {
+        const last = lastSeqOf(one, current, before.lastSeqs.get(one));
+        return last === undefined ? [] : [[one, last] as const];
+      });
+      return successions.reduce(withSuccession, withLastSeqs(before, lastSeqs));
+    });
   }
 
   /**
-   * Takes events of some databases only from other regions from now on.
+   * This region's new database has everything that is left of the actors that it replaces. It takes no more of their events.
    *
-   * @returns false while some are queued that are not stored yet
+   * @param removed regions that all others have removed
+   * @returns false while events of them are queued
    */
-  private async endStreams(
+  endEarlierStreams(state: ShardState, own: Succession, removed: RemovedActors): Promise<boolean> {
+    const end = (actors: ShardActors): ShardActors => {
+      const removals = [...removed].map(([region, named]) => {
+        const known = actors.removed.get(region);
+        const all = [...new Set([...actorsOf(state, region), ...named])];
+        return [
+          region,
+          known?.actors.length === all.length ? known : { actors: all, isComplete: false },
+        ] as const;
+      });
+      return {
+        ...withLastSeqs(actors, storedSeqs(state, own.replaces)),
+        successions: new Map(actors.successions).set(regionOf(own.actor), own),
+        removed: new Map(removals),
+      };
+    };
+    return this.change(state, end, [...own.replaces, ...[...removed.values()].flat()]);
+  }
+
+  /** This region's database has joined. */
+  async joined(state: ShardState): Promise<void> {
+    await this.change(state, (actors) => ({ ...actors, isJoined: true }));
+  }
+
+  /**
+   * Changes which databases take part in a shard. One change at a time.
+   *
+   * @param ended the change relies on it that no more events of these actors are stored
+   * @returns false while some of these are queued: nothing was changed
+   * @throws OperatingError owner_moved, LogUnavailable
+   */
+  private change(
     state: ShardState,
-    region: string,
-    ended: readonly Actor[],
     next: (actors: ShardActors) => ShardActors,
+    ended: readonly Actor[] = [],
   ): Promise<boolean> {
-    const { peerTracker, receiver } = this.parts;
-    receiver.actorsChanged(state.shard, next(state.actors));
-    if (ended.some((one) => receiver.hasQueued(state, one))) return false;
-    await this.change(state, next);
-    peerTracker.forgetApplied(state.shard, region);
-    return true;
-  }
-
-  /** Other regions have accepted these databases. A database that was restored or is new does not know them. */
-  async learn(state: ShardState, accepted: readonly Succession[]): Promise<void> {
-    for (const one of accepted) {
-      const region = regionOf(one.actor);
-      const isOther =
-        region !== this.context.identity.region && one.replaces.every((old) => regionOf(old) === region);
-      if (!isOther || !isSignedSuccession(one, this.context)) continue;
-      await this.change(state, (actors) => {
-        const known = actors.successions.get(region);
-        const isLater = known === undefined || one.replaces.includes(known.actor);
-        return isLater ? { ...actors, successions: new Map(actors.successions).set(region, one) } : actors;
-      });
-    }
-  }
-
-  /** Another region reports what it stores. If its new database has joined, this is everything that is left of the earlier ones. */
-  reported(
-    state: ShardState,
-    { region, actor }: Pick<Heartbeat, 'region' | 'actor'>,
-    { stored, isJoining }: ShardHeartbeat,
-  ): void {
-    const accepted = state.actors.successions.get(region);
-    const isKnown = accepted?.replaces.every((one) => state.actors.lastSeqs.has(one)) !== false;
-    if (isKnown || isJoining === true || accepted?.actor !== actor || this.reporting.has(state)) return;
-    this.reporting.add(state);
-    const { replaces } = accepted;
-    this.change(state, (actors) =>
-      actors.successions.get(region) === accepted
-        ? { ...actors, lastSeqs: withLastSeqs(actors, replaces, stored) }
-        : actors,
-    )
-      .catch((error: unknown) => {
-        if (!isTransient(error)) throw error; // The next heartbeat repeats it.
-      })
-      .finally(() => this.reporting.delete(state));
-  }
-
-  /** Changes which databases take part in a shard. One change at a time. @throws OperatingError owner_moved, LogUnavailable */
-  change(state: ShardState, next: (actors: ShardActors) => ShardActors): Promise<void> {
-    const before = this.saving.get(state) ?? Promise.resolve();
-    const saving = before
-      .catch(() => undefined)
-      .then(async () => {
-        const actors = next(state.actors);
-        if (actors === state.actors) return;
-        if (!(await this.context.log.saveActors(state.shard, state.fence.ownerEpoch, actors)))
-          throw new OperatingError('owner_moved', 'another process owns the shard now');
-        state.actors = actors;
-        this.parts.receiver.actorsChanged(state.shard, actors);
-      });
+    const { dependencies, receiver } = this.parts;
+    const save = async (): Promise<boolean> => {
+      const before = state.actors;
+      const actors = next(before);
+      if (actors === before) return true;
+      // Before the check, so that a stream that goes on is not queued for ever.
+      if (ended.length > 0) receiver.actorsChanged(state.shard, actors);
+      if (ended.some((one) => receiver.hasQueued(state, one))) return false;
+      if (!(await this.context.log.saveActors(state.shard, state.fence.ownerEpoch, actors)))
+        throw new OperatingError('owner_moved', 'another process owns the shard now');
+      state.actors = actors;
+      receiver.actorsChanged(state.shard, actors);
+      if (actors.lastSeqs !== before.lastSeqs) dependencies.streamsEnded(state);
+      return true;
+    };
+    const saving = (this.saving.get(state) ?? Promise.resolve()).then(save, save);
     this.saving.set(state, saving);
     return saving;
   }
@@ -232,7 +253,7 @@ export class Successions {
    */
   private hasReadKafka(state: ShardState, subject: string): boolean {
     const { clock, members, transport } = this.context;
-    const { receiver } = this.parts;
+    const { consumer, receiver } = this.parts;
     const { shard } = state;
     const now = clock.monotonicMillis();
     let readings = this.reading.get(state);
@@ -240,42 +261,74 @@ export class Successions {
     const region = regionOf(subject);
     let reading = readings.get(region);
     if (reading?.subject !== subject)
-      readings.set(region, (reading = { subject, sinceMillis: now, unread: new Set(members) }));
-    const waitedMillis = now - reading.sinceMillis;
-    if (!transport.isConnected()) return waitedMillis >= kafkaMillisMax;
-    if (waitedMillis < kafkaMillisMin) return false;
+      readings.set(
+        region,
+        (reading = { subject, sinceMillis: now, connectedMillis: now, unread: new Set(members) }),
+      );
+    if (!transport.isConnected()) return now - reading.connectedMillis >= kafkaMillisMax;
+    reading.connectedMillis = now;
+    if (now - reading.sinceMillis < kafkaMillisMin || !state.mayReceive) return false;
     // Under load new records arrive all the time, so it is enough that each topic was read to its end once.
-    for (const origin of reading.unread)
-      if (!transport.isBehind(origin, shard)) reading.unread.delete(origin);
+    for (const origin of reading.unread) if (!consumer.isBehind(origin, shard)) reading.unread.delete(origin);
     if (reading.unread.size > 0) return false;
     // They wait until the policies of their region are compared.
     return !receiver.hasBuffered(shard);
   }
 
-  private response(
-    state: ShardState,
-    answer: { readonly isAccepted: boolean; readonly known: readonly Actor[] },
-  ): JoinResponse {
-    const { promised } = state.strong.consensus;
-    const { removed, successions } = state.actors;
-    const known = { removed: [...removed.keys()], successions: [...successions.values()] };
-    return { kind: 'joined', ...answer, promised, stored: storedVector(state), ...known };
+  private response(state: ShardState, isAccepted: boolean): JoinResponse {
+    const { actor } = this.context.identity;
+    const { removed, successions, lastSeqs } = state.actors;
+    return {
+      ...{ kind: 'joined', actor, isAccepted, lastSeqs: [...lastSeqs] },
+      ...{ promised: state.strong.consensus.promised, stored: storedVector(state) },
+      removed: [...removed].map(([one, { actors }]) => [one, actors]),
+      successions: [...successions.values()],
+    };
+  }
+
+  /** The database of this region, in place of all earlier ones that the shard knows. */
+  ownSuccession(state: ShardState): Succession {
+    const { region, actor } = this.context.identity;
+    return signSuccession({ actor, replaces: earlierActors(state, region, actor).toSorted() }, this.context);
   }
 }
 
-/** What was lost once stays lost, so these numbers never grow. */
-function withLastSeqs(
-  { lastSeqs }: ShardActors,
-  replaced: readonly Actor[],
-  stored: VersionVector,
-): ReadonlyMap<Actor, number> {
-  const next = new Map(lastSeqs);
-  for (const one of replaced) next.set(one, Math.min(seqOf(stored, one), lastSeqs.get(one) ?? Infinity));
-  return next;
+/** The same object if nothing changes. */
+function withLastSeqs(actors: ShardActors, lastSeqs: readonly (readonly [Actor, number])[]): ShardActors {
+  if (lastSeqs.every(([actor, last]) => actors.lastSeqs.get(actor) === last)) return actors;
+  return { ...actors, lastSeqs: new Map([...actors.lastSeqs, ...lastSeqs]) };
+}
+
+/** Adds a succession if it is a later one, and if the streams that it replaces have ended. */
+function withSuccession(actors: ShardActors, succession: Succession): ShardActors {
+  const { actor, replaces } = succession;
+  const known = actors.successions.get(regionOf(actor));
+  const isLater = !known || replaces.includes(known.actor);
+  if (!isLater || !replaces.every((one) => actors.lastSeqs.has(one))) return actors;
+  return { ...actors, successions: new Map(actors.successions).set(regionOf(actor), succession) };
+}
+
+/** Where these streams end, if this region has everything that is left of them. What was lost once stays lost. */
+function storedSeqs(state: ShardState, ended: readonly Actor[]): readonly (readonly [Actor, number])[] {
+  const stored = storedVector(state);
+  return ended.map((one) => [one, Math.min(seqOf(stored, one), state.actors.lastSeqs.get(one) ?? Infinity)]);
+}
+
+/** Where a stream ends. Its own region decides; no other one can cut off what any region stores. */
+function lastSeqOf(
+  actor: Actor,
+  responses: readonly JoinResponse[],
+  known: number | undefined,
+): number | undefined {
+  const endIn = (response: JoinResponse | undefined): number | undefined =>
+    response?.lastSeqs.find(([one]) => one === actor)?.[1];
+  const decided = endIn(responses.find((one) => regionOf(one.actor) === regionOf(actor))) ?? known;
+  if (decided !== undefined || responses.every((one) => endIn(one) === undefined)) return decided;
+  return Math.max(...responses.map((one) => endIn(one) ?? seqOf(one.stored, actor)));
 }
 
 /** The databases of a region that came before this one. */
-export function earlierActors(state: ShardState, region: string, actor: Actor): readonly Actor[] {
+function earlierActors(state: ShardState, region: string, actor: Actor): readonly Actor[] {
   return actorsOf(state, region).filter((one) => one !== actor);
 }
 

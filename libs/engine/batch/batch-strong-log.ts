@@ -210,6 +210,11 @@ export class BatchStrongLog {
     }
   }
 
+  /** Discards eventual events, which is recorded in the same way. @throws Missing */
+  discard(events: readonly Event[]): void {
+    this.resolve(events, 'discarded');
+  }
+
   private resolve(events: readonly Event[], status: 'decided' | 'discarded'): void {
     for (const event of events) this.recordStatus(event, status);
     if (status === 'decided') this.context.applyTogether(events);

@@ -35,7 +35,7 @@ export class BatchUnapplied {
   }
 
   /** Whether the event is still unapplied. */
-  has({ dot, entity }: UnappliedRow): boolean {
+  has({ dot, entity }: Pick<UnappliedRow, 'dot' | 'entity'>): boolean {
     return this.byDot(entityKey(entity)).has(dotKey(dot));
   }
 

@@ -15,7 +15,7 @@ import type { Writable } from '@atoll/core/encoding/collections.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
-import type { MutationRow } from '../ports/event-log.js';
+import { isLost, type MutationRow } from '../ports/event-log.js';
 import { entityQuarantined, refuse, type CommandDecision, type Refused } from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import { clusterViewOf, type BatchContext } from './batch-context.js';
@@ -257,8 +257,7 @@ function checkVersion(
     );
   const missing = firstMissing({ wanted: observed, have: seen });
   if (!missing) return undefined;
-  const isLost = missing.seq > (lastSeqs.get(missing.actor) ?? Infinity);
-  return isLost
+  return isLost(lastSeqs, missing)
     ? refuse('precondition_failed', 'the observed version was lost with a database; read the entity again')
     : refuse('not_caught_up', 'this region has not received the observed version yet');
 }

@@ -1,12 +1,12 @@
 import { sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
-import { includes } from '@atoll/core/clocks/version-vector.js';
+import { firstMissing, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { checkPhase } from '@atoll/core/consensus/type-moves.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { checkReadiness, type QuarantinedReason, type Readiness } from '@atoll/core/entity/readiness.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { unreadableType } from '@atoll/core/events/event-codec.js';
 import { missingDependency, type Dependency } from '@atoll/core/sessions/dependencies.js';
-import type { UnappliedRow } from '../ports/event-log.js';
+import { isLost, type UnappliedRow } from '../ports/event-log.js';
 import { movingReason, rebuildingReason, undecidedReason } from '../shard/strong-shard.js';
 import { Missing, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';
@@ -23,7 +23,11 @@ export interface EventApplierParts {
   /** An event of the batch or of the log. @throws Missing */
   readonly storedEvent: (dot: Dot) => Event;
   /** See `ShardBatch.causalVector`. */
-  readonly causalSeq: (actor: Actor) => number;
+  readonly causalVector: () => VersionVector;
+  /** The last event of an actor that was stored before this batch. */
+  readonly committedSeq: (actor: Actor) => number;
+  /** Records that these events are never applied. @throws Missing */
+  readonly discard: (group: readonly Event[]) => void;
   /** Whether the event was written in the phase that its type is in. */
   readonly phaseOf: (type: EntityType, event: Event) => ReturnType<typeof checkPhase>;
 }
@@ -74,6 +78,7 @@ export class EventApplier {
       const event = this.parts.storedEvent(row.dot);
       const result = this.groupReadiness(event, () => false);
       if (result.kind === 'ready') return this.applyUnapplied(event);
+      if (result.kind === 'pending' && this.isOrphaned(event)) return this.discardUnapplied(event);
       if (result.kind === 'pending' && this.unapplied.isChanged(row, result))
         this.unapplied.addPending(event, result);
       else if (result.kind === 'quarantined' && (row.state === 'pending' || row.reason === movingReason))
@@ -85,7 +90,7 @@ export class EventApplier {
   /**
    * Retries the unapplied events of an entity until no further one can be applied.
    *
-   * @param retry returns the event if it was applied
+   * @param retry returns the event if it was applied or discarded
    */
   private applyWhileReady(key: string, retry: (row: UnappliedRow) => Event | undefined): void {
     for (let hasProgress = true; hasProgress;) {
@@ -177,6 +182,35 @@ export class EventApplier {
     return event;
   }
 
+  /**
+   * Whether the event, or another one of its group, had seen an event that no region will apply: that was lost with a database, or
+   * discarded for this reason (PROTOCOL §9).
+   *
+   * @throws Missing
+   */
+  private isOrphaned(event: Event): boolean {
+    const { lastSeqs } = this.context;
+    const { committedSeq, entities } = this.parts;
+    // A commit cannot add and remove the same mutation record. `DependencyWatch` replays the event after this one.
+    const isCommitted = event.dot.seq <= committedSeq(event.dot.actor);
+    if (lastSeqs.size === 0 || event.epoch !== undefined || !isCommitted) return false;
+    return this.groupOf(event).some(({ entity, context }) => {
+      const dot = firstMissing({ wanted: context, have: entities.of(entity).seen });
+      if (!dot || !lastSeqs.has(dot.actor)) return false;
+      const isDiscarded = dot.seq <= committedSeq(dot.actor) && !this.unapplied.has({ dot, entity });
+      return isDiscarded || isLost(lastSeqs, dot);
+    });
+  }
+
+  /** Discards an unapplied event, and the rest of its group. @returns the event @throws Missing */
+  private discardUnapplied(event: Event): Event {
+    const group = this.groupOf(event);
+    for (const { dot, entity } of group) this.unapplied.remove({ dot, entity, state: 'pending' });
+    this.parts.discard(group);
+    for (const one of group) if (one !== event) this.retryUnapplied(one.entity);
+    return event;
+  }
+
   /** Of a group, the first result that is not 'ready', because a group is applied as a whole. @throws Missing */
   private groupReadiness(event: Event, isQuarantined: (entity: EntityRef) => boolean): Readiness {
     let result: Readiness = { kind: 'ready' };
@@ -236,13 +270,9 @@ export class EventApplier {
   }
 
   private missingDependencyOf({ dependencies }: Event): Dependency | undefined {
-    return missingDependency(dependencies, (shard) => {
-      if (shard !== this.parts.shard) return this.causalVectorOf(shard);
-      const covered = new Map<Actor, number>();
-      for (const actor of dependencies?.get(shard)?.keys() ?? [])
-        covered.set(actor, this.parts.causalSeq(actor));
-      return covered;
-    });
+    return missingDependency(dependencies, (shard) =>
+      shard === this.parts.shard ? this.parts.causalVector() : this.causalVectorOf(shard),
+    );
   }
 
   /** All events of the event's group, in order. @throws Missing */

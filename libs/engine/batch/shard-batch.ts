@@ -21,7 +21,7 @@ import { BatchUnapplied } from './batch-unapplied.js';
 import { Missing, type BatchContext, type UnstampedEvent } from './batch-context.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import { dependenciesFor, type PreparedCommand } from '../shard/prepared-command.js';
-import type { Cursor, ShardState } from '../shard/shard-state.js';
+import { withLostEvents, type Cursor, type ShardState } from '../shard/shard-state.js';
 
 /**
  * Decides one batch of one shard: commands, received events and other work that are committed together.
@@ -65,7 +65,9 @@ export class ShardBatch {
     this.applier = new EventApplier(context, this.unapplied, {
       ...{ shard: committed.shard, entities: this.entities, mutations: this.mutations, counts: this.counts },
       storedEvent,
-      causalSeq: (actor) => this.causalSeq(actor),
+      causalVector: () => this.causalVector(),
+      committedSeq: (actor) => committed.cursors.get(actor)?.stored ?? 0,
+      discard: (group) => this.strong.discard(group),
       phaseOf: (type, event) => checkPhase(this.moves.all, type, event),
     });
     const shared = {
@@ -183,12 +185,8 @@ export class ShardBatch {
   causalVector(): VersionVector {
     const vector = new Map<Actor, number>();
     for (const actor of new Set([...this.committed.cursors.keys(), ...this.cursors.keys()]))
-      vector.set(actor, this.causalSeq(actor));
-    return vector;
-  }
-
-  private causalSeq(actor: Actor): number {
-    return Math.min(this.cursor(actor).stored, this.unapplied.lowestPendingSeq(actor) - 1);
+      vector.set(actor, Math.min(this.cursor(actor).stored, this.unapplied.lowestPendingSeq(actor) - 1));
+    return withLostEvents(vector, this.committed.actors);
   }
 
   get hasDependents(): boolean {

@@ -6,6 +6,7 @@ import { isMembership, parseProposal } from '@atoll/core/consensus/records.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
+import { isReplaced } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { ShardStatus } from '../ports/service.js';
 import type { Elections, Handover } from './elections.js';
@@ -75,6 +76,10 @@ export class ConsensusRpc {
         return { kind: 'types', types: knownTypes.describe(request.names, responseLengthMax) };
       }
       if (request.kind === 'database') return mapStorageErrors(() => this.databaseOf(region));
+      if (request.kind === 'join' && regionOf(request.succession.actor) !== region) {
+        const detail = `only region '${regionOf(request.succession.actor)}' can ask for its database`;
+        throw new OperatingError('permission_denied', detail);
+      }
       const action = this.operatorAction(request);
       if (!action) return this.sendToOwner(request);
       const audit = auditLog(telemetry);
@@ -102,7 +107,7 @@ export class ConsensusRpc {
       const stored = new Map(rows.map(({ actor, stored: seq, hash }) => [actor, { seq, hash }]));
       const ended = endedIn.get(shard);
       return [...new Set([...stored.keys(), ...(ended?.keys() ?? [])])]
-        .filter((actor) => regionOf(actor) === region)
+        .filter((actor) => regionOf(actor) === region || ended?.has(actor) === true)
         .map((actor) => {
           const last = stored.get(actor) ?? { seq: 0, hash: '' };
           const end = ended?.get(actor);
@@ -278,7 +283,13 @@ export class ConsensusRpc {
       case 'prevote':
         return elections.handlePreVote(state, request.epoch, request.candidate);
       case 'confirm':
-        return { kind: 'confirmed', promised: await strongCommands.confirm(state) };
+        if (isReplaced(state.actors, request.actor))
+          throw new OperatingError('database_replaced', 'the region of this leader uses another database');
+        return {
+          kind: 'confirmed',
+          promised: await strongCommands.confirm(state),
+          actor: log.identity.actor,
+        };
       case 'campaign':
         return {
           kind: 'leader',
@@ -292,7 +303,7 @@ export class ConsensusRpc {
       case 'move':
         return this.parts.typeMover.begin(state, request);
       case 'join':
-        return this.parts.successions.handle(state, request.succession);
+        return this.parts.successions.handle(state, request.succession, new Map(request.lastSeqs));
       case 'remove':
         return this.parts.successions.remove(state, request.region, request.actors);
       case 'removal':

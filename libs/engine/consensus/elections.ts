@@ -11,6 +11,7 @@ import {
 import { positionOf, reaches, type Position } from '@atoll/core/consensus/strong-log.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import { isReplaced } from '../ports/event-log.js';
 import { type ShardState, storedVector } from '../shard/shard-state.js';
 import { Interval } from '../runtime/interval.js';
 import type { PeerProgress, LeaderTracker } from './leader-tracker.js';
@@ -281,9 +282,10 @@ export class Elections {
     if (isDecided()) return promises;
     const request = { kind: 'promise', shard, epoch } as const;
     const expected = { kind: 'promised', millisMax: timing.consensusRequestMillisMax } as const;
-    await requests.all(request, expected, (region, { promised, granted, position, stored }) => {
+    await requests.all(request, expected, (region, { promised, granted, position, stored, actor }) => {
       memberships.observe(state, promised);
-      if (!granted) return false;
+      // An earlier database of a region does not know what the present one has promised and stored.
+      if (!granted || isReplaced(state.actors, actor)) return false;
       promises.set(region, position);
       if (!reaches(this.positionOf(state), position)) this.parts.antiEntropy.fetchUpTo(region, shard, stored);
       return isDecided();
@@ -340,7 +342,8 @@ export class Elections {
     const position = granted ? result.position : this.positionOf(state);
     const promised = granted ? epoch : result.promised;
     state.strong.observeEpoch(promised);
-    return { kind: 'promised', granted, promised, position, stored: storedVector(state) };
+    const { actor } = this.context.identity;
+    return { kind: 'promised', granted, promised, position, stored: storedVector(state), actor };
   }
 
   handlePreVote(

@@ -1,9 +1,11 @@
 import { describe, expect, it } from 'vitest';
+import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import type { OperatingError } from '@atoll/core/errors.js';
 import type { WriteOutcome } from '../ports/service.js';
+import { decodeResponse, encodeRequest } from '../protocol/messages.js';
 
 const regions = ['us', 'eu', 'ap'];
 const types = new Map([...likes, ['seat', strongType('seat')]]);
@@ -203,4 +205,67 @@ it('an earlier database that still runs changes nothing in the other regions', a
   await world.clock.advance(20_000);
   expect(await likesIn(world, 'us')).toBe(2);
   expect(await likesIn(world, 'ap')).toBe(2);
+});
+
+describe('an earlier database that still responds', () => {
+  /** us leads and is cut off. ap and the new database of eu sell the seat. Then only the earlier database of eu reaches us. */
+  async function soldWithoutUs() {
+    const world = await started({ shards: 1 });
+    await book(world, 'us', 'free');
+    await world.converged();
+    const old = snapshotOf(world, 'eu');
+    await returnTo(world, old);
+    await joined(world, 'eu');
+    await world.run(world.region('us').handover(0, 'us', false));
+    world.links.isolate('us', ['eu', 'ap']);
+    await world.run(world.region('ap').handover(0, 'ap', true));
+    await book(world, 'ap', 'sold');
+    const current = world.databases.get('eu')!;
+    world.links.isolate('ap', ['eu']);
+    await world.restore('eu', old);
+    world.links.rejoin('us', ['eu']);
+    return { world, current };
+  }
+
+  it('confirms no leader, so no strong read returns an old value', async () => {
+    const { world } = await soldWithoutUs();
+    await expect(seatIn(world, 'us')).rejects.toMatchObject({ code: 'no_majority' });
+  });
+
+  it('elects no leader, so no strong write is lost', async () => {
+    const { world, current } = await soldWithoutUs();
+    for (let count = 0; count < 3; count += 1)
+      await expect(world.run(world.region('us').handover(0, 'us', true))).rejects.toMatchObject({
+        code: 'no_majority',
+      });
+    await world.restore('eu', current);
+    world.links.healAll();
+    await world.clock.advance(10_000);
+    for (const region of regions) expect(await seatIn(world, region)).toBe('sold');
+  });
+});
+
+it('has again what only its Kafka cluster has, although another process took the shards over', async () => {
+  const world = await started({ shards: 1 });
+  const snapshot = snapshotOf(world, 'eu');
+  world.links.isolate('eu', ['us', 'ap']);
+  await like(world, 'eu');
+  await world.clock.advance(1_000);
+  await returnTo(world, snapshot);
+  await world.start('eu', 2);
+  await world.clock.advance(2_000);
+  await world.run(world.region('eu').stop());
+  world.links.healAll();
+  await world.clock.until(() => world.databases.get('eu')!.shard(0).actors.isJoined, 'eu has joined');
+  expect(world.storedOf('eu', 'eu', 'likes', 'a')).toBe(1);
+});
+
+it('no region can speak for the new database of another one', async () => {
+  const world = await started();
+  await returnTo(world, snapshotOf(world, 'eu'));
+  await joined(world, 'eu');
+  const { request } = world.requests.find((one) => one.request.kind === 'join')!;
+  const response = world.region('us').handlers.request('ap', encodeRequest(request, testHashing));
+  const payload = await world.run(response);
+  expect(() => decodeResponse(payload, testHashing)).toThrow(/only region 'eu'/);
 });

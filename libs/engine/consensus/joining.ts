@@ -1,16 +1,15 @@
-import { regionOf } from '@atoll/core/clocks/dot.js';
+import { formatDot, regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { covers, emptyVector, join, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { laterEpoch, noEpoch, isAbove } from '@atoll/core/consensus/epoch.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import { earlierActors, type Successions } from '../anti-entropy/successions.js';
+import type { RemovedActors, Successions } from '../anti-entropy/successions.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
-import type { Succession } from '../ports/event-log.js';
+import { isLost, type Succession } from '../ports/event-log.js';
 import type { JoinResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
-import { signSuccession } from '../protocol/succession.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -49,6 +48,8 @@ interface Progress {
   waitsFor: readonly string[];
   /** Another region has a new database since the last round, and may have forgotten its response. */
   isOutdated: boolean;
+  /** Where the earlier databases of this region end. Empty until this one has all of their events. */
+  lastSeqs: readonly (readonly [Actor, number])[];
 }
 
 /**
@@ -56,8 +57,8 @@ interface Progress {
  *
  *     all other regions accept it in place of earlier ones
  *        │  it stores what they had stored, and promises no epoch below theirs
- *     it votes in strong shards
- *        │  it has applied that, and is at most a second behind
+ *     it votes in strong shards, and reports where the earlier databases end
+ *        │  they have stored the report; it has applied what they had stored, and is at most a second behind
  *     it serves clients and creates events
  *
  * Each shard joins for itself, in the process that owns it. The region serves when all of them have joined.
@@ -75,7 +76,7 @@ export class Joining {
     private readonly parts: JoiningParts,
   ) {
     this.startedMillis = context.clock.monotonicMillis();
-    parts.successions.onAccepted((state) => {
+    parts.successions.onAsked((state) => {
       const progress = this.joining.get(state);
       if (progress) progress.isOutdated = true;
     });
@@ -89,7 +90,8 @@ export class Joining {
   /** This process has taken a shard over. */
   acquired(state: ShardState): void {
     if (state.actors.isJoined) return;
-    const progress = { required: emptyVector, waitsFor: this.context.peers.regions, isOutdated: false };
+    const waitsFor = this.context.peers.regions;
+    const progress = { required: emptyVector, waitsFor, isOutdated: false, lastSeqs: [] };
     this.joining.set(state, progress);
     const run = this.joinShard(state, progress).finally(() => {
       this.joining.delete(state);
@@ -113,6 +115,9 @@ export class Joining {
   }
 
   private describe(): string {
+    const [lost] = [...this.joining.keys()].flatMap(storedLostEvents);
+    if (lost !== undefined)
+      return `This region cannot join: its database has ${lost}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
     const waitsFor = new Set([...this.joining.values()].flatMap((progress) => progress.waitsFor));
     const others =
       waitsFor.size > 0 ? ` It waits until it is accepted by: ${[...waitsFor].sort().join()}.` : '';
@@ -150,8 +155,9 @@ export class Joining {
     const { clock, progress: changed, telemetry } = this.context;
     const { antiEntropy, owners, successions } = this.parts;
     progress.isOutdated = false;
-    const responses = await this.askAll(state, progress);
-    if (!responses || !successions.hasReadKafkaFor(state, this.succession(state))) return false;
+    const succession = successions.ownSuccession(state);
+    const responses = await this.askAll(state, succession, progress);
+    if (!responses || !successions.hasReadKafkaFor(state, succession)) return false;
     const respondedMillis = clock.monotonicMillis();
     progress.required = [...responses.values()].reduce<VersionVector>(
       (required, { stored }) => join(required, stored),
@@ -160,13 +166,18 @@ export class Joining {
     for (const [region, { stored }] of responses) antiEntropy.fetchUpTo(region, state.shard, stored);
     const until = (isMet: () => boolean): Promise<boolean> =>
       changed.until(() => !this.isCurrent(state) || isMet(), respondedMillis + roundMillisMax);
-    if (!(await until(() => covers(storedVector(state), progress.required)))) return false;
-    if (!this.isCurrent(state) || !(await this.permitVotes(state, responses))) return false;
-    if (!(await until(() => covers(settledVector(state), progress.required)))) return false;
-    const isLate = clock.monotonicMillis() - respondedMillis > ageMillisMax;
-    if (!this.isCurrent(state) || isLate || progress.isOutdated) return false;
-    // The fetched events may have named further ones.
-    await successions.joined(state, this.succession(state).replaces, removedByAll(responses));
+    const mayContinue = (): boolean => this.isCurrent(state) && !progress.isOutdated;
+    if (!(await until(() => covers(storedVector(state), progress.required))) || !mayContinue()) return false;
+    // The stored events may belong to further earlier databases, or be lost for the others.
+    const isComplete = successions.ownSuccession(state).signature === succession.signature;
+    if (!isComplete || storedLostEvents(state).length > 0) return false;
+    if (!(await successions.endEarlierStreams(state, succession, removedByAll(responses)))) return false;
+    progress.lastSeqs = [...state.actors.lastSeqs].filter(([actor]) => succession.replaces.includes(actor));
+    if (!(await this.permitVotes(state, responses)) || !isStoredByAll(progress.lastSeqs, responses))
+      return false;
+    if (!(await until(() => covers(settledVector(state), progress.required))) || !mayContinue()) return false;
+    if (clock.monotonicMillis() - respondedMillis > ageMillisMax) return false;
+    await successions.joined(state);
     telemetry.log('info', 'a shard has joined with a new database', { shard: state.shard });
     this.context.progress.notify();
     this.joinedHandler();
@@ -175,36 +186,36 @@ export class Joining {
   }
 
   /** Asks all other regions to accept this database. @returns `undefined` until they have */
-  private async askAll(state: ShardState, progress: Progress): Promise<Responses | undefined> {
-    const { peers } = this.context;
-    const succession = signSuccession(this.succession(state), this.context);
-    const request = { kind: 'join', shard: state.shard, succession } as const;
+  private async askAll(
+    state: ShardState,
+    succession: Succession,
+    progress: Progress,
+  ): Promise<Responses | undefined> {
+    const { peerTracker, requests, successions } = this.parts;
+    const request = { kind: 'join', shard: state.shard, succession, lastSeqs: progress.lastSeqs } as const;
     const expected = { kind: 'joined', millisMax: requestMillisMax } as const;
     const responses = new Map<string, JoinResponse>();
-    const known: Succession[] = [];
-    await this.parts.requests.all(request, expected, (from, response) => {
-      known.push(...response.successions);
-      if (response.isAccepted) responses.set(from, response);
+    await requests.all(request, expected, (from, response) => {
+      if (regionOf(response.actor) === from) responses.set(from, response);
       return false;
     });
-    await this.parts.successions.learn(state, known);
-    state.mayReceive = true;
-    this.context.progress.notify();
+    await successions.learn(state, [...responses.values()], removedByAll(responses));
+    // An earlier database of a region may still run.
+    for (const [from, { actor }] of responses)
+      if (state.actors.successions.get(from)?.replaces.includes(actor) === true) responses.delete(from);
     const removed = removedByAll(responses);
     const isNeeded = (other: string): boolean =>
       succession.replaces.length > 0 ||
       !this.isSilent() ||
-      this.parts.peerTracker.lastHeartbeatMillisAgo(other) !== null ||
+      peerTracker.lastHeartbeatMillisAgo(other) !== null ||
       isKnown(other, state, responses);
-    progress.waitsFor = peers.regions.filter(
-      (other) => !responses.has(other) && !removed.includes(other) && isNeeded(other),
-    );
+    const needed = this.context.peers.regions.filter((other) => !removed.has(other) && isNeeded(other));
+    if (needed.every((other) => responses.has(other) || successions.isRemoving(state, other))) {
+      state.mayReceive = true;
+      this.context.progress.notify();
+    }
+    progress.waitsFor = needed.filter((other) => responses.get(other)?.isAccepted !== true);
     return progress.waitsFor.length === 0 ? responses : undefined;
-  }
-
-  private succession(state: ShardState): Pick<Succession, 'actor' | 'replaces'> {
-    const { region, actor } = this.context.identity;
-    return { actor, replaces: [...earlierActors(state, region, actor)].sort() };
   }
 
   /** Regions that have not responded by now may never have been started. */
@@ -233,9 +244,23 @@ export class Joining {
 }
 
 /** The regions that an operator has removed, according to all others. */
-function removedByAll(responses: Responses): readonly string[] {
-  const [first, ...others] = [...responses.values()].map(({ removed }) => removed);
-  return first?.filter((region) => others.every((removed) => removed.includes(region))) ?? [];
+function removedByAll(responses: Responses): RemovedActors {
+  const all = [...responses.values()].map(({ removed }) => new Map(removed));
+  const regions = [...(all[0]?.keys() ?? [])].filter((region) => all.every((one) => one.has(region)));
+  return new Map(regions.map((region) => [region, all.flatMap((one) => one.get(region) ?? [])]));
+}
+
+function isStoredByAll(lastSeqs: Progress['lastSeqs'], responses: Responses): boolean {
+  return [...responses.values()].every((response) => {
+    const stored = new Map(response.lastSeqs);
+    return lastSeqs.every(([actor, last]) => stored.get(actor) === last);
+  });
+}
+
+/** The last events of the streams of which this database has more than the other regions take. */
+function storedLostEvents({ shard, cursors, actors }: ShardState): readonly string[] {
+  const heads = [...cursors].map(([actor, { stored }]) => ({ actor, seq: stored }));
+  return heads.filter((dot) => isLost(actors.lastSeqs, dot)).map((dot) => formatDot(dot, shard));
 }
 
 /** Whether any region has events of it. */

@@ -218,8 +218,7 @@ export class LeaderTracker {
       for (const [shard, ack] of notification.shards) {
         const state = this.parts.workQueue.stateOf(shard);
         // What an earlier database stores does not count any more.
-        if (state && notification.actor !== undefined && isReplaced(state.actors, notification.actor))
-          continue;
+        if (state && isReplaced(state.actors, notification.actor)) continue;
         if (!this.receiveAck(region, shard, ack)) hasOtherShards = true;
       }
     } else {

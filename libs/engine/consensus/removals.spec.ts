@@ -109,3 +109,17 @@ it('a removed region returns with its old database, and joins', async () => {
     for (const { actors } of world.databases.get(region)!.shards.values())
       expect(actors.removed.size).toBe(0);
 });
+
+it('a database that was removed while it joined is not accepted', async () => {
+  const world = await started();
+  await destroyed(world);
+  world.links.rejoin('eu', ['us']);
+  await loseDatabase(world, 'eu', 'eu~2', ['eu~1']);
+  await world.clock.advance(8_000);
+  world.links.isolate('eu', ['us']);
+  await world.clock.advance(4_000);
+  await remove(world, 'us');
+  world.links.healAll();
+  await world.clock.advance(20_000);
+  expect(world.region('eu').refusal?.message).toContain('accepted by: us');
+});

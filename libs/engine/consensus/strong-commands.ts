@@ -8,6 +8,7 @@ import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CommandDecider } from '../escrow/command-decider.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
+import { isReplaced } from '../ports/event-log.js';
 import { type ShardState, checkStrongRead } from '../shard/shard-state.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
@@ -314,11 +315,16 @@ export class StrongCommands {
     // This region's own row has to be part of the majority.
     const isEnough = (): boolean => isConfirmedByMajority(epoch, new Map(promises).set(here, epoch), members);
     const askOthers = (): Promise<void> =>
-      requests.all({ kind: 'confirm', shard }, expected, (region, { promised }) => {
-        memberships.observe(state, promised);
-        promises.set(region, promised);
-        return isEnough();
-      });
+      requests.all(
+        { kind: 'confirm', shard, actor: this.ownActor },
+        expected,
+        (region, { promised, actor }) => {
+          if (isReplaced(state.actors, actor)) return false;
+          memberships.observe(state, promised);
+          promises.set(region, promised);
+          return isEnough();
+        },
+      );
     await Promise.all([own, isEnough() ? undefined : askOthers()]);
     return isConfirmedByMajority(epoch, promises, members) ? epoch : undefined;
   }

@@ -73,7 +73,8 @@ export class WorkQueue {
   /** Number of batches since the last one that took the items of all workers. */
   private separateBatches = 0;
   private closed = false;
-  private isReceiving = true;
+  /** False when the process stops. */
+  isReceiving = true;
   private readonly congestion: CongestionDetector;
 
   constructor(

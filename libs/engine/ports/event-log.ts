@@ -35,7 +35,7 @@ export interface Removal {
 export interface ShardActors {
   /** False while this region's database may lack something that it had stored before, or that every other region has. */
   readonly isJoined: boolean;
-  /** By region: the databases that this region has accepted in place of earlier ones. */
+  /** By region: the databases that this region has accepted in place of earlier ones, and its own. */
   readonly successions: ReadonlyMap<string, Succession>;
   /** By region. */
   readonly removed: ReadonlyMap<string, Removal>;
@@ -54,8 +54,14 @@ export const firstActors: ShardActors = {
   lastSeqs: new Map(),
 };
 
+/** Whether no region has the event, and none will take it. */
+export function isLost(lastSeqs: ShardActors['lastSeqs'], { actor, seq }: Dot): boolean {
+  return seq > (lastSeqs.get(actor) ?? Infinity);
+}
+
 /** Whether a database does not count any more. Its events are taken only from what other regions store. */
-export function isReplaced({ successions, removed }: ShardActors, actor: Actor): boolean {
+export function isReplaced({ successions, removed }: ShardActors, actor: Actor | undefined): boolean {
+  if (actor === undefined) return false;
   const region = regionOf(actor);
   return (
     successions.get(region)?.replaces.includes(actor) === true ||

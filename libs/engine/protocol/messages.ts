@@ -76,6 +76,10 @@ export type Notification = TypeOf<typeof notification>;
 const actorsMax = 1_000;
 const regionsMax = 100;
 const succession = object({ actor, replaces: list(actor, actorsMax), signature: text(100) });
+/** By replaced or removed actor: the number of its last event. */
+const lastSeqs = list(pair(actor, count()), actorsMax * regionsMax);
+/** By region that an operator has removed: its databases. */
+const removed = list(pair(region, list(actor, actorsMax)), regionsMax);
 const renewals = object({ actor, count: count(), signature: text(100) });
 
 /** A formatted dot. */
@@ -86,7 +90,8 @@ const shardRequest = {
   promise: { shard, epoch },
   /** `candidate` is the region that campaigns. */
   prevote: { shard, epoch, candidate: region },
-  confirm: { shard },
+  /** `actor`: the database of the leader. */
+  confirm: { shard, actor: optional(actor) },
   /** `stopped`, only inside a region: a member that an operator declared as lost. It does not count for the majority. */
   campaign: { shard, stopped: optional(region) },
   /** Asks for a `ShardStatus`. */
@@ -109,8 +114,8 @@ const shardRequest = {
   mode: { shard, type: entityFields.type },
   /** A strong command, for the leader. */
   command: { shard, command: preparedCommand, waitMillis },
-  /** Asks a region to accept a database in place of earlier ones of the asking region. */
-  join: { shard, succession },
+  /** Asks a region to accept a database in place of earlier ones of the asking region. `lastSeqs`: where these end, once that is certain. */
+  join: { shard, succession, lastSeqs },
   /** Only inside a region, from an operator who removes another one. `actors`: its databases. */
   remove: { shard, region, actors: list(actor, actorsMax) },
   /** Asks whether the receiver has removed a region too. */
@@ -185,10 +190,10 @@ export type ShardValues = TypeOf<typeof shardValues>;
 export type FoundValues = Extract<ShardValues, { readonly kind: 'found' }>;
 
 const response = variants({
-  /** `position` and `stored` say what the region stores of the shard. The candidate fetches from it what it lacks. */
-  promised: { granted: flag, promised: epoch, position, stored: vector },
+  /** `position` and `stored` say what the database `actor` stores of the shard. The candidate fetches from it what it lacks. */
+  promised: { granted: flag, promised: epoch, position, stored: vector, actor: optional(actor) },
   prevoted: { granted: flag, promised: epoch },
-  confirmed: { promised: epoch },
+  confirmed: { promised: epoch, actor: optional(actor) },
   leader: { region, epoch },
   status: { promised: epoch, decided: epoch, leader: orNull(region) },
   /**
@@ -202,19 +207,16 @@ const response = variants({
   event: { actor, seq: count() },
   outcome: { outcome: decidedCommand },
   /**
-   * `known`: all earlier actors of the asking region of which the responding one has something in the shard. It accepts only a
-   * succession that names them. `promised` and `stored` are what it has promised and stores, from when it accepted. `removed`:
-   * regions that an operator has removed. `successions`: the databases of all regions that it has accepted in place of earlier ones.
+   * What the database `actor` knows of a shard. `successions`: the databases that the regions use in place of earlier ones, its own
+   * included.
    */
   joined: {
-    ...{ isAccepted: flag, known: list(actor, actorsMax), promised: epoch, stored: vector },
-    removed: list(region, regionsMax),
+    ...{ actor, isAccepted: flag, promised: epoch, stored: vector, removed, lastSeqs },
     successions: list(succession, regionsMax),
   },
   /**
-   * `streams`: the last stored event of each stream that a database of the asking region has created. `end`: the last one
-   * that any region had when they continued without that database. `succession`: the latest one
-   * that was accepted.
+   * `streams`: the last stored event of each stream that a database of the asking region has created, or that has ended. `end`: the
+   * last one that any region had when they continued without that database. `succession`: the latest one that was accepted.
    */
   database: {
     streams: list(
@@ -223,8 +225,7 @@ const response = variants({
     ),
     renewals: orNull(renewals),
     succession: orNull(succession),
-    /** By region that an operator has removed: its databases. */
-    removed: list(pair(region, list(actor, actorsMax)), regionsMax),
+    removed,
   },
   /** The first of the requested types, in order; the others did not fit into the response and have to be requested again. */
   types: { types: list(typeDescription, 10_000) },

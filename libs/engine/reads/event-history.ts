@@ -36,8 +36,10 @@ export class EventHistory {
     const stored = await this.context.log.entityHistory(entity, shard, page);
     const unapplied = await this.unapplied(entity, shard);
     const state = await this.parts.entities.stateOf(entity);
-    const strong = stored.filter(({ event }) => event.epoch !== undefined);
-    const discardedRows = await this.discardedOf(strong.map(({ event }) => event.mutation.id));
+    const doubtful = stored.filter(
+      ({ event }) => event.epoch !== undefined || !includes(state.seen, event.dot),
+    );
+    const discardedRows = await this.discardedOf(doubtful.map(({ event }) => event.mutation.id));
     return stored.map(({ event, hash, bytes, arrival }) => {
       const isDiscarded = discardedRows.some(({ dot }) => sameDot(dot, event.dot));
       const unappliedRow = isDiscarded ? undefined : unapplied.find(({ dot }) => sameDot(dot, event.dot));

@@ -62,6 +62,7 @@ function behindItsDatabase(
   const cursors = new RegionCursors(context, {
     workQueue,
     missing: new MissingRanges({ limits: limitsDefault, isReporting: () => false }),
+    owners: { ownerOf: () => undefined },
   });
   const staleness = new Staleness(context, { links, cursors });
   cursors.onReading((reading) => staleness.readFromDatabase(reading));

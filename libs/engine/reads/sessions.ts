@@ -56,10 +56,10 @@ export class Sessions {
 
   /**
    * A token for the session, without events that all regions have applied. If it is too long, the token
-   * covers everything that this region stores.
+   * covers everything that this region stores. It names no lost events, on which an entity may still depend.
    */
   issue(session: SessionCursors): string {
-    const unstable = withoutStable(session, this.parts.stable);
+    const unstable = withoutStable(withoutEvents(session, this.lostEventsOf(session)), this.parts.stable);
     const token = this.sign(unstable);
     if (token.length <= this.parts.limits.sessionTokenBytesMax) {
       // The client sends it back with its next request.
@@ -119,7 +119,7 @@ export class Sessions {
     return new OperatingError(
       'session_lost_writes',
       `writes that this session had seen were lost with a database of ${regions}; continue with the token in 'session'`,
-      { members: { lostWrites, session: this.issue(withoutEvents(session, lost)) } },
+      { members: { lostWrites, session: this.issue(session) } },
     );
   }
 

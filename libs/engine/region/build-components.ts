@@ -84,6 +84,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig)
       checkpoints,
       outdatedEntities: owned.outdatedEntities,
       receiver,
+      consumer: replication.consumer,
       publisher,
       missing,
       peerTracker,

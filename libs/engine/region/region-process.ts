@@ -28,7 +28,6 @@ import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import { SingleFlight } from '../runtime/single-flight.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 import type { Heartbeat, EscrowRequest, ShardCursors } from '../ports/peers.js';
-import type { IncomingRecord, Subscription } from '../ports/transport.js';
 import type { DatabaseChange } from '../executor/ownership.js';
 import type { Handover } from '../consensus/elections.js';
 import { ChangeFeed, type FeedFilter } from '../feed/change-feed.js';
@@ -74,7 +73,6 @@ const unappliedRowsMax = 1_000;
 export class RegionProcess implements RegionService {
   private readonly components: Components;
   private readonly feeds = new Set<ChangeFeed>();
-  private subscription: Subscription | undefined;
   private stopping: Promise<void> | undefined;
   private lossHandler: (loss: OperatingError) => void = () => undefined;
   /** Health checks need no token, so any number of them may cause only one query at a time. */
@@ -113,7 +111,7 @@ export class RegionProcess implements RegionService {
   }
 
   async start(): Promise<void> {
-    const { log, transport } = this.ports;
+    const { log } = this.ports;
     const { components } = this;
     await components.context.knownTypes.start();
     components.horizon.raise(await log.mutationHorizonMillis());
@@ -130,12 +128,7 @@ export class RegionProcess implements RegionService {
     components.outdatedEntities.start();
     components.expiry.start();
     components.removals.start();
-    const deliver = async (records: readonly IncomingRecord[]): Promise<void> => {
-      await components.receiver.receive(records);
-      components.consumerOffsets.delivered(records);
-    };
-    const isRestored = components.owners.isReplacing(log.identity.region);
-    this.subscription = await transport.subscribe(await log.consumerOffsets(), deliver, isRestored);
+    await components.consumer.start();
   }
 
   /** Stops first what creates work, and releases the shards last, so that another process takes them over at once. */
@@ -149,7 +142,7 @@ export class RegionProcess implements RegionService {
     const { workQueue } = components;
     for (const feed of this.feeds) feed.stop();
     workQueue.stopReceiving();
-    await this.subscription?.stop();
+    await components.consumer.stop();
     await components.transfers.stop();
     await components.revocation.stop();
     await components.expiry.stop();
@@ -178,7 +171,7 @@ export class RegionProcess implements RegionService {
 
   /** Reads every topic of the local cluster again from its start. Known events are dropped. */
   async rewind(): Promise<void> {
-    await this.subscription?.rewind();
+    await this.components.consumer.rewind();
   }
 
   /** The types that clients can name. The map grows while the process learns from other regions. */

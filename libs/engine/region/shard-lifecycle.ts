@@ -14,6 +14,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import type { FeedEventCache } from '../feed/feed-event-cache.js';
 import type { ShardImage, UnappliedRow } from '../ports/event-log.js';
 import { acksOf } from '../replication/acks.js';
+import type { Consumer } from '../replication/consumer.js';
 import type { MissingRanges } from '../replication/missing-ranges.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { Publisher } from '../replication/publisher.js';
@@ -31,6 +32,7 @@ export interface ShardLifecycleParts {
   readonly outdatedEntities: OutdatedEntities;
   readonly bufferedEvents: BufferedEvents;
   readonly receiver: Receiver;
+  readonly consumer: Pick<Consumer, 'acquired'>;
   readonly publisher: Publisher;
   readonly missing: MissingRanges;
   readonly peerTracker: PeerTracker;
@@ -59,6 +61,7 @@ export class ShardLifecycle implements ShardListener {
     this.parts.workQueue.acquired(state);
     this.parts.staleness.forget(shard);
     this.parts.receiver.acquired(state);
+    this.parts.consumer.acquired(state);
     this.parts.publisher.acquired(state, image.publishedOffsets);
     this.parts.expiry.acquired();
     this.parts.outdatedEntities.acquired();

@@ -2,6 +2,7 @@ import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { AckTracker } from './acks.js';
+import { Consumer } from './consumer.js';
 import { ConsumerOffsets } from './consumer-offsets.js';
 import { MissingRanges } from './missing-ranges.js';
 import { OriginProofs } from './origin-proofs.js';
@@ -14,7 +15,7 @@ export type Replication = ReturnType<typeof buildReplication>;
 /** Sends the events of this region to the others, receives theirs, and tracks what each region stores. */
 export function buildReplication(
   context: RegionContext,
-  { workQueue }: OwnedShards,
+  { workQueue, owners }: OwnedShards,
   policies: ComparedPolicies,
 ) {
   const { limits, identity, auth, hashing } = context;
@@ -22,14 +23,17 @@ export function buildReplication(
   const proofs = new OriginProofs({ region: identity.region, auth, hashing });
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
+  const receiver = new Receiver(context, { proofs, workQueue, missing, policies });
+  const consumerOffsets = new ConsumerOffsets(context);
   return {
     peerTracker,
     proofs,
     missing,
-    receiver: new Receiver(context, { proofs, workQueue, missing, policies }),
+    receiver,
+    consumerOffsets,
+    consumer: new Consumer(context, { receiver, consumerOffsets, owners }),
     publisher: new Publisher(context, { proofs, peerTracker }),
     ackTracker: new AckTracker(context),
-    consumerOffsets: new ConsumerOffsets(context),
     /** The events of a shard that every region has applied. */
     stable: (shard: number): VersionVector => peerTracker.stable(shard),
   };

@@ -7,7 +7,7 @@ import type { StoredCursor } from '@atoll/core/events/sequence.js';
 import { belongsToShard } from '@atoll/core/consensus/records.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
-import { isReplaced, type ShardActors } from '../ports/event-log.js';
+import { isLost, isReplaced, type ShardActors } from '../ports/event-log.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { IncomingRecord } from '../ports/transport.js';
 import type { OriginProofs } from './origin-proofs.js';
@@ -73,8 +73,10 @@ export class Receiver {
       const state = workQueue.stateOf(record.shard);
       // The process that owns the shard receives the record, too.
       if (!state) continue;
-      while (!state.mayReceive && workQueue.stateOf(record.shard) === state)
+      while (!state.mayReceive && workQueue.stateOf(record.shard) === state) {
+        if (!workQueue.isReceiving) return;
         await this.context.progress.next(mayReceivePollMillis);
+      }
       const isOwn = record.origin === identity.region;
       // Only a database that has not joined may lack what this region had published.
       if (isOwn && state.actors.isJoined) continue;
@@ -142,7 +144,8 @@ export class Receiver {
     const before = this.actors.get(shard);
     this.actors.set(shard, actors);
     const isNew = (actor: Actor): boolean =>
-      isReplaced(actors, actor) && !(before && isReplaced(before, actor));
+      (isReplaced(actors, actor) && !(before && isReplaced(before, actor))) ||
+      actors.lastSeqs.get(actor) !== before?.lastSeqs.get(actor);
     for (const held of this.reorderBuffer.streamsHeld())
       if (held.shard === shard && isNew(held.actor)) this.reorderBuffer.dropStream(shard, held.actor);
   }
@@ -153,8 +156,9 @@ export class Receiver {
   }
 
   /** The regions continue without the event: what came after it did not take it into account. */
-  private isLost(shard: number, { actor, seq }: Dot): boolean {
-    return seq > (this.actors.get(shard)?.lastSeqs.get(actor) ?? Infinity);
+  private isLost(shard: number, dot: Dot): boolean {
+    const actors = this.actors.get(shard);
+    return actors !== undefined && isLost(actors.lastSeqs, dot);
   }
 
   /** Whether the next event of any stream has arrived and is not queued yet. */
@@ -253,23 +257,24 @@ export class Receiver {
 
   /**
    * Limits the number of actors that the events of one region name, because the database stores each of them for ever. A
-   * region gets a new actor only with a new database.
+   * region gets a new actor only with a new database. Those that were replaced or removed do not count.
    */
-  private areActorsAccepted({ dot, context, dependencies }: Event): boolean {
+  private areActorsAccepted({ shard, dot, context, dependencies }: Event): boolean {
     const region = regionOf(dot.actor);
     let named = this.namedActors.get(region);
     if (!named) this.namedActors.set(region, (named = new Set()));
-    if (!this.isAccepted(named, dot.actor)) return false;
-    for (const actor of context.keys()) if (!this.isAccepted(named, actor)) return false;
+    if (!this.isAccepted(named, shard, dot.actor)) return false;
+    for (const actor of context.keys()) if (!this.isAccepted(named, shard, actor)) return false;
     for (const vector of dependencies?.values() ?? [])
-      for (const actor of vector.keys()) if (!this.isAccepted(named, actor)) return false;
+      for (const actor of vector.keys()) if (!this.isAccepted(named, shard, actor)) return false;
     return true;
   }
 
-  private isAccepted(named: Set<Actor>, actor: Actor): boolean {
+  private isAccepted(named: Set<Actor>, shard: number, actor: Actor): boolean {
     const { limits, origins } = this.context;
     if (named.has(actor)) return true;
-    if (named.size >= limits.actorsPerRegionMax * origins.length) return false;
+    const endedCount = this.actors.get(shard)?.lastSeqs.size ?? 0;
+    if (named.size >= limits.actorsPerRegionMax * origins.length + endedCount) return false;
     named.add(actor);
     return true;
   }

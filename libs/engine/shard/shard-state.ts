@@ -1,6 +1,6 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
-import { type VersionVector, covers } from '@atoll/core/clocks/version-vector.js';
+import { type VersionVector, covers, seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { Fence, ShardActors, ShardImage } from '../ports/event-log.js';
 import type { StoppedStream } from '../ports/service.js';
@@ -105,7 +105,19 @@ export function appliedVector(shard: ShardState): VersionVector {
 
 /** Covers a dependency if it is stored, and neither it nor an earlier event of its actor is pending (PROTOCOL §3). */
 export function causalVector(shard: ShardState): VersionVector {
-  return storedBelow(shard, ({ lowestPending }) => lowestPending);
+  return withLostEvents(
+    storedBelow(shard, ({ lowestPending }) => lowestPending),
+    shard.actors,
+  );
+}
+
+/** Nothing waits for a lost event: a vector that covers the last event of a stream also covers those that were lost after it. */
+export function withLostEvents(vector: VersionVector, { lastSeqs }: ShardActors): VersionVector {
+  if (lastSeqs.size === 0) return vector;
+  const extended = new Map(vector);
+  for (const [actor, last] of lastSeqs)
+    if (seqOf(vector, actor) >= last) extended.set(actor, Number.MAX_SAFE_INTEGER);
+  return extended;
 }
 
 /** Covers an event if everything up to it is applied, or quarantined until an operator acts. */

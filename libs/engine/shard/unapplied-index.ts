@@ -66,6 +66,10 @@ export class UnappliedIndex {
     return this.byEntity.has(key);
   }
 
+  *rows(): Generator<UnappliedRow, void> {
+    for (const rows of this.byEntity.values()) yield* rows.values();
+  }
+
   /** Keys of all entities with unapplied events. */
   entityKeys(): Iterable<string> {
     return this.byEntity.keys();

@@ -1,0 +1,258 @@
+import { describe, expect, it } from 'vitest';
+import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { PeerUnavailable } from '../ports/peers.js';
+import type { Command, WriteOutcome } from '../ports/service.js';
+
+const regions = ['us', 'eu', 'ap'];
+const maxWaitMillis = 1_000;
+
+const started = (more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> =>
+  MemoryWorld.started({ regions, shards: 2, types: likes, ...more });
+
+const like = (
+  world: MemoryWorld,
+  region: string,
+  id = 'a',
+  more: Partial<Command> = {},
+): Promise<WriteOutcome> =>
+  world.run(
+    world.region(region).submit({ ...world.incrementCommand('likes', id, 1), ...more }, { maxWaitMillis }),
+  );
+
+async function likesIn(world: MemoryWorld, region: string, id = 'a'): Promise<unknown> {
+  const read = world.region(region).read({ type: 'likes', id }, { maxWaitMillis });
+  return (await world.run(read)).value?.['count'];
+}
+
+const snapshotOf = (world: MemoryWorld, region: string): MemoryDatabase =>
+  world.databases.get(region)!.copy();
+
+/** What `atoll region join` does after the volume was restored. */
+const returnTo = (world: MemoryWorld, snapshot: MemoryDatabase, next = 2): Promise<void> => {
+  const { region } = snapshot.identity;
+  const earlier = Array.from({ length: next - 1 }, (_, index) => `${region}~${index + 1}`);
+  return world.restore(region, snapshot.withActor(`${region}~${next}`, earlier));
+};
+
+const joined = (world: MemoryWorld, region: string): Promise<void> =>
+  world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`);
+
+/** A database that no longer counts runs once more, and publishes a write to the Kafka of all regions. */
+async function writeLate(world: MemoryWorld, old: MemoryDatabase): Promise<void> {
+  const current = world.databases.get('eu')!;
+  await world.restore('eu', old);
+  await like(world, 'eu');
+  await world.clock.advance(1_000);
+  await world.restore('eu', current);
+}
+
+async function destroy(world: MemoryWorld, region: string, remaining: readonly string[]): Promise<void> {
+  await world.run(world.region(region).stop());
+  world.links.isolate(region, remaining);
+  await world.clock.advance(4_000);
+}
+
+async function remove(world: MemoryWorld, region: string, remaining: readonly string[]): Promise<void> {
+  for (const one of remaining) await world.run(world.region(one).removeRegion(region, true, 15_000));
+  await world.clock.advance(3_000);
+}
+
+/** Regions in which no event of shard 0 leaves eu while `isHolding`. */
+async function withSlowShard() {
+  const fault = { isHolding: false };
+  const world = await started({
+    observe: (region, ports) => {
+      const { transport, peers } = ports;
+      const [publish, fetch] = [transport.publish.bind(transport), peers.fetch.bind(peers)];
+      transport.publish = (cluster, connection, records) =>
+        publish(
+          cluster,
+          connection,
+          records.filter(({ shard }) => !fault.isHolding || region !== 'eu' || shard !== 0),
+        );
+      peers.fetch = (from, range) =>
+        fault.isHolding && range.shard === 0 && range.actor === 'eu~1' && region === 'ap'
+          ? Promise.reject(new PeerUnavailable(from))
+          : fetch(from, range);
+      return ports;
+    },
+  });
+  const [post = '', reply = ''] = [0, 1].map((shard) =>
+    ['a', 'b', 'c', 'd', 'e', 'f'].find((id) => world.shardOf('likes', id) === shard),
+  );
+  return { world, fault, post, reply };
+}
+
+describe('what an earlier database publishes after its end stays lost', () => {
+  /** eu has another database. The earlier one has published one more write. */
+  async function replaced(all: readonly string[]) {
+    const world = await started({ regions: all });
+    await like(world, 'eu');
+    await world.converged();
+    const [old, snapshotOfUs] = [snapshotOf(world, 'eu'), snapshotOf(world, 'us')];
+    await returnTo(world, old);
+    await joined(world, 'eu');
+    await writeLate(world, old.copy());
+    return { world, old, snapshotOfUs };
+  }
+
+  it('in a region that is restored while its links are down', async () => {
+    const { world, snapshotOfUs } = await replaced(regions);
+    world.links.isolate('us', ['eu', 'ap']);
+    await returnTo(world, snapshotOfUs);
+    await world.clock.advance(15_000);
+    world.links.healAll();
+    await joined(world, 'us');
+    expect(await likesIn(world, 'us')).toBe(1);
+  });
+
+  it('in the only other region, which is restored', async () => {
+    const { world, snapshotOfUs } = await replaced(['us', 'eu']);
+    await returnTo(world, snapshotOfUs);
+    await joined(world, 'us');
+    expect(await likesIn(world, 'us')).toBe(1);
+  });
+
+  it('in its own region, which is restored again', async () => {
+    const { world, old } = await replaced(regions);
+    await returnTo(world, old, 3);
+    await joined(world, 'eu');
+    expect(await likesIn(world, 'eu')).toBe(1);
+  });
+
+  it('in a region that is restored to a moment before a removal', async () => {
+    const world = await started();
+    await like(world, 'eu');
+    await world.converged();
+    const [old, snapshotOfUs] = [snapshotOf(world, 'eu'), snapshotOf(world, 'us')];
+    await destroy(world, 'eu', ['us', 'ap']);
+    await remove(world, 'eu', ['us', 'ap']);
+    world.links.healAll();
+    await writeLate(world, old);
+    await destroy(world, 'eu', ['us', 'ap']);
+    await returnTo(world, snapshotOfUs);
+    await joined(world, 'us');
+    expect([await likesIn(world, 'us'), await likesIn(world, 'ap')]).toEqual([1, 1]);
+  });
+});
+
+it('a region serves only when all others have stored where its earlier database ends', async () => {
+  const world = await started();
+  const { shard } = await like(world, 'eu');
+  await world.converged();
+  await returnTo(world, snapshotOf(world, 'eu'));
+  await world.clock.until(() => world.databases.get('eu')!.shard(shard).actors.isJoined, 'eu has joined');
+  for (const region of regions)
+    expect(world.databases.get(region)!.shard(shard).actors.lastSeqs.get('eu~1'), region).toBe(1);
+});
+
+it('a database that has a lost event of another region does not join', async () => {
+  const world = await started();
+  await like(world, 'eu');
+  await world.converged();
+  const snapshot = snapshotOf(world, 'eu');
+  // Only ap receives it, and is removed.
+  world.links.isolate('us', ['eu', 'ap']);
+  world.loseRecordsTo('eu', true);
+  await like(world, 'eu');
+  await world.clock.advance(1_000);
+  const snapshotOfAp = snapshotOf(world, 'ap');
+  await destroy(world, 'ap', ['us', 'eu']);
+  await returnTo(world, snapshot);
+  world.links.rejoin('us', ['eu']);
+  await remove(world, 'ap', ['us']);
+  await joined(world, 'eu');
+  world.links.healAll();
+  await returnTo(world, snapshotOfAp);
+  await world.clock.advance(30_000);
+  expect(world.region('ap').refusal?.message).toContain('empty database');
+});
+
+describe('a causal write whose dependency is lost', () => {
+  async function replied() {
+    const { world, fault, post, reply } = await withSlowShard();
+    const snapshot = snapshotOf(world, 'eu');
+    await world.clock.advance(1_000);
+    fault.isHolding = true;
+    const { session } = await like(world, 'eu', post);
+    await like(world, 'eu', reply, { consistency: 'causal', session });
+    await world.clock.advance(50);
+    expect(world.cursorOf('us', 'eu', 'likes', reply)).toMatchObject({ stored: 1, applied: 0 });
+    return { world, snapshot, post, reply };
+  }
+
+  it('is applied when its region has joined, and can be read in a session', async () => {
+    const { world, snapshot, post, reply } = await replied();
+    await returnTo(world, snapshot);
+    await joined(world, 'eu');
+    await world.converged();
+    for (const region of regions) {
+      expect(await likesIn(world, region, post)).toBeUndefined();
+      const read = (more: { readonly session?: string }) =>
+        world.run(
+          world
+            .region(region)
+            .read({ type: 'likes', id: reply }, { maxWaitMillis, level: { kind: 'causal' }, ...more }),
+        );
+      const { session } = await read({});
+      expect((await read({ session })).value?.['count']).toBe(1);
+    }
+  });
+
+  it('is applied when its region is removed, also in a region that joins meanwhile', async () => {
+    const { world, reply } = await replied();
+    await destroy(world, 'eu', ['us', 'ap']);
+    await returnTo(world, snapshotOf(world, 'us'));
+    await remove(world, 'eu', ['ap']);
+    await joined(world, 'us');
+    await world.clock.advance(3_000);
+    for (const region of ['us', 'ap']) expect(await likesIn(world, region, reply)).toBe(1);
+  });
+});
+
+it('two regions serve again although a write has survived without the one that it had seen', async () => {
+  const { world, fault, post } = await withSlowShard();
+  const snapshots = ['us', 'eu'].map((region) => snapshotOf(world, region));
+  fault.isHolding = true;
+  await like(world, 'eu', post);
+  await world.clock.until(() => world.storedOf('us', 'eu', 'likes', post) === 1, 'us has fetched it');
+  await like(world, 'us', post);
+  await world.clock.until(() => world.storedOf('ap', 'us', 'likes', post) === 1, 'ap has the second write');
+  await Promise.all(snapshots.map((snapshot) => returnTo(world, snapshot)));
+  for (const region of regions) await joined(world, region);
+  for (const region of regions) await like(world, region, post);
+  await world.converged();
+  for (const region of regions) expect(await likesIn(world, region, post)).toBe(3);
+});
+
+it('an operator removes a region for which all others wait with new databases', async () => {
+  const world = await started();
+  const snapshots = ['us', 'ap'].map((region) => snapshotOf(world, region));
+  await like(world, 'eu');
+  await world.converged();
+  await destroy(world, 'eu', ['us', 'ap']);
+  await Promise.all(snapshots.map((snapshot) => returnTo(world, snapshot)));
+  await world.clock.advance(4_000);
+  await remove(world, 'eu', ['us', 'ap']);
+  for (const region of ['us', 'ap']) {
+    await joined(world, region);
+    expect(await likesIn(world, region)).toBe(1);
+  }
+});
+
+it('a region has more databases than the limit for actors that were not accepted', async () => {
+  const world = await started({ shards: 1, limits: { actorsPerRegionMax: 1 } });
+  for (let next = 2; next <= 6; next += 1) {
+    await like(world, 'eu');
+    await world.converged();
+    await returnTo(world, snapshotOf(world, 'eu'), next);
+    await joined(world, 'eu');
+  }
+  const nowMillis = (): number => world.clock.wallMillis();
+  await returnTo(world, new MemoryDatabase({ region: 'us', actor: 'us~1', shards: 1, nowMillis }));
+  await joined(world, 'us');
+  await like(world, 'eu');
+  await world.converged();
+  for (const region of regions) expect(await likesIn(world, region)).toBe(6);
+});
