@@ -78,6 +78,8 @@ export async function startRegion(settings: Settings, log: Log, version: string)
     const guard = new DatabaseGuard({
       ...shared,
       lastOwnRecords: () => adapters.transport.lastOwnRecords(),
+      lastControlRecord: () => adapters.transport.lastControlRecord(),
+      renewals: () => process.renewals,
       start: () => process.start(),
       stop: () => process.stop(),
     });
@@ -86,9 +88,7 @@ export async function startRegion(settings: Settings, log: Log, version: string)
     );
     process.onLoss(({ message }) => void guard.refuse(message));
     const notServing = (): OperatingError | undefined => guard.reason ?? process.refusal;
-    const joinCommand = new JoinCommand({
-      ...{ ...shared, guard, joining: () => process.refusal },
-    });
+    const joinCommand = new JoinCommand({ ...shared, guard, joining: () => process.refusal });
     process.admission.notServing = notServing;
     const report = errorReporter(log);
     const quantiles = telemetry.quantiles.bind(telemetry);

@@ -119,6 +119,8 @@ describe.each(driverNames)('topics with %s', (driver) => {
     await transport.writeControlRecord('eu', Uint8Array.of(1, 2), Uint8Array.of(3));
     const [after] = await broker.asAdmin((admin) => admin.fetchTopicOffsets('atoll.control'));
     expect(BigInt(after?.high ?? 0)).toBe(end + 1n);
+    const last = await transport.lastControlRecord();
+    expect([[...(last?.value ?? [])], [...(last?.proof ?? [])]]).toEqual([[1, 2], [3]]);
     await transport.close();
   });
 });

@@ -121,23 +121,31 @@ export class KafkaTransport implements Transport {
    *
    * @throws TransportUnavailable
    */
-  async lastOwnRecords(): Promise<readonly IncomingRecord[]> {
+  lastOwnRecords(): Promise<readonly IncomingRecord[]> {
+    return this.#lastRecordsOf(topicOf(this.#settings.region));
+  }
+
+  /** The last record of the control topic in the local cluster. @throws TransportUnavailable */
+  async lastControlRecord(): Promise<IncomingRecord | undefined> {
+    return (await this.#lastRecordsOf(controlTopic))[0];
+  }
+
+  async #lastRecordsOf(topic: string): Promise<readonly IncomingRecord[]> {
     const { region } = this.#settings;
     try {
       const ranges = await withTimeout(
         limits.requestMillisMax,
-        'finding the end of the own topic',
-        this.#prepare(region).then(() =>
-          this.#driver.offsetRanges(this.#clusterOf(region), [topicOf(region)]),
-        ),
+        `finding the end of ${topic}`,
+        this.#prepare(region).then(() => this.#driver.offsetRanges(this.#clusterOf(region), [topic])),
       );
-      return await this.#readLastRecords(region, ranges);
+      return await this.#readLastRecords(topic, ranges);
     } catch (cause) {
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
     }
   }
 
-  async #readLastRecords(origin: string, ranges: readonly OffsetRange[]): Promise<readonly IncomingRecord[]> {
+  async #readLastRecords(topic: string, ranges: readonly OffsetRange[]): Promise<readonly IncomingRecord[]> {
+    const origin = this.#settings.region;
     const count = ranges.filter(({ earliest, end }) => end > earliest).length;
     if (count === 0) return [];
     const next = new Map(
@@ -146,7 +154,7 @@ export class KafkaTransport implements Transport {
     const found = new Map<number, IncomingRecord>();
     const all = Promise.withResolvers<void>();
     const reading = this.#driver.read(this.#clusterOf(origin), {
-      topics: [topicOf(origin)],
+      topics: [topic],
       nextOffset: (_topic, partition) => next.get(partition) ?? 0n,
       onRecords: async (_topic, partition, [first]) => {
         if (first === undefined || found.has(partition)) return;
@@ -159,7 +167,7 @@ export class KafkaTransport implements Transport {
     });
     reading.catch(all.reject);
     try {
-      await withTimeout(limits.openMillisMax, 'reading the own topic', all.promise);
+      await withTimeout(limits.openMillisMax, `reading the end of ${topic}`, all.promise);
     } finally {
       // Not awaited: a cluster that does not respond also delays this.
       reading.then((reader) => reader.close()).catch(() => undefined);

@@ -103,6 +103,15 @@ test('needs another actor in a copy on the same server (INV-8)', async () => {
   expect(await (await open()).database.read()).toMatchObject({ loss: expect.stringMatching(/is a copy/) });
 });
 
+test('no shard is taken over before a server that was started is checked (INV-8)', async () => {
+  const log = await open();
+  const process = { id: 'p', address: '' };
+  await sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
+  expect(await log.takeOver(0, process, 1_000)).toMatchObject({ kind: 'held' });
+  await log.database.confirm((await log.database.read()).serverStart, true);
+  expect(await log.takeOver(0, process, 1_000)).toMatchObject({ kind: 'taken' });
+});
+
 describe('another actor for the same database', () => {
   test('ends the work of all processes, and has to join in all shards', async () => {
     const [log, other] = [await open(), await open()];
@@ -113,10 +122,8 @@ describe('another actor for the same database', () => {
     await log.database.recordLoss('another reason');
     expect(await log.database.read()).toMatchObject({ actor, loss: 'it was restored' });
 
-    expect(await log.database.replaceActor([actor, 'eu~0'], new Map([[0, new Map([['eu~0', 3]])]]))).toBe(
-      true,
-    );
-    await expect(other.database.replaceActor([actor], new Map())).rejects.toThrow(/another database/);
+    expect(await log.database.replaceActor([actor, 'eu~0'])).toBe(true);
+    await expect(other.database.replaceActor([actor])).rejects.toThrow(/another database/);
     expect(await log.commit([part(before)])).toEqual({ fenced: [0] });
     expect(await other.countRenewal()).toBeUndefined();
     await expect(other.loadShard(0)).rejects.toThrow(/another (actor|database)/);
@@ -127,12 +134,12 @@ describe('another actor for the same database', () => {
     expect(next.identity.actor).toBe(state.actor);
     expect(next.identity.actor).not.toBe(actor);
     const own = { actor: state.actor, replaces: [actor, 'eu~0'], signature: '' };
-    for (const { shard, actors } of await next.owners())
+    for (const { actors } of await next.owners())
       expect(actors).toEqual({
         isJoined: false,
         successions: new Map([['eu', own]]),
         removed: new Map(),
-        lastSeqs: new Map(shard === 0 ? [['eu~0', 3]] : []),
+        lastSeqs: new Map(),
       });
     expect((await next.loadShard(0)).fence.lastSeq).toBe(0);
   });

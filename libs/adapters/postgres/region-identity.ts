@@ -3,7 +3,7 @@ import pg, { type ClientBase } from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { firstActors, type RegionIdentity, type Succession } from '@atoll/engine/ports/event-log.js';
-import type { DatabaseState, LastSeqs, RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import type { DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import { DatabaseRefused } from './failures.js';
 import { writeActors } from './shard-actors.js';
 
@@ -136,7 +136,7 @@ async function takeOverCopy(
        loss = null`,
     [region, actor, server.systemIdentifier, server.timeline],
   );
-  await joinAgain(client, actor, {}, new Map());
+  await joinAgain(client, actor, {});
   await client.query('delete from atoll.consumer_offset');
   return { region, actor, shards };
 }
@@ -146,21 +146,14 @@ async function joinAgain(
   client: ClientBase,
   actor: Actor,
   successions: Readonly<Record<string, Succession>>,
-  lastSeqs: LastSeqs,
 ): Promise<void> {
   await client.query(
     `update atoll.shard_owner set owner = '', owner_address = '', owner_epoch = owner_epoch + 1,
        lease_until = '-infinity', last_seq = 0,
        actors = json_build_object('isJoined', false, 'successions',
          coalesce(actors -> 'successions', '{}')::jsonb || $1::jsonb,
-         'removed', coalesce(actors -> 'removed', '{}'), 'lastSeqs',
-         coalesce(actors -> 'lastSeqs', '{}')::jsonb || coalesce($2::jsonb -> shard::text, '{}'))`,
-    [
-      JSON.stringify(successions),
-      JSON.stringify(
-        Object.fromEntries([...lastSeqs].map(([shard, ends]) => [shard, Object.fromEntries(ends)])),
-      ),
-    ],
+         'removed', coalesce(actors -> 'removed', '{}'), 'lastSeqs', coalesce(actors -> 'lastSeqs', '{}'))`,
+    [JSON.stringify(successions)],
   );
   await client.query('insert into atoll.actor (name) values ($1)', [actor]);
   await client.query(
@@ -303,7 +296,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
     return this.connect((client) => storeLoss(client, reason));
   }
 
-  replaceActor(replaces: readonly Actor[], lastSeqs: LastSeqs): Promise<boolean> {
+  replaceActor(replaces: readonly Actor[]): Promise<boolean> {
     const { region, actor: before } = this.identity;
     return this.connect(async (client) => {
       await client.query('begin');
@@ -322,7 +315,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
            server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid}, loss = null`,
         [actor, server.systemIdentifier, server.timeline],
       );
-      await joinAgain(client, actor, { [region]: { actor, replaces, signature: '' } }, lastSeqs);
+      await joinAgain(client, actor, { [region]: { actor, replaces, signature: '' } });
       await client.query('commit');
       return true;
     });

@@ -11,7 +11,7 @@ import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { regionContext } from '@atoll/simulation/region-context.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { HeartbeatSender } from './heartbeat-sender.js';
+import { HeartbeatSender, renewalsInRecord } from './heartbeat-sender.js';
 
 function heartbeatOf(number: number): Heartbeat {
   return {
@@ -103,6 +103,13 @@ describe('a heartbeat', () => {
       readonly shards: Readonly<Record<string, { readonly stored: object }>>;
     };
     expect(record).toMatchObject({ v: 1, kind: 'heartbeat', region: 'us', actor: 'us~1', process: 'us-1' });
+    const context = {
+      identity: world.databases.get('us')!.identity,
+      auth: testAuth('us'),
+      hashing: testHashing,
+    };
+    const written = { origin: 'us', shard: 0, offset: '0', value: value ?? new Uint8Array(), proof };
+    expect(renewalsInRecord(written, context)).toBeGreaterThan(1);
     expect(record.shards[world.shardOf('likes', 'a')]).toEqual({
       ...{ lastSeq: 0, stored: { 'eu~1': 1 }, applied: { 'eu~1': 1 } },
     });

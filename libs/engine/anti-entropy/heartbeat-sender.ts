@@ -6,7 +6,7 @@ import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { Interval } from '../runtime/interval.js';
 import type { Echo, Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/peers.js';
-import { TransportUnavailable } from '../ports/transport.js';
+import { TransportUnavailable, type IncomingRecord } from '../ports/transport.js';
 import { vectorOf, type RegionCursors } from './region-cursors.js';
 import type { Staleness } from './staleness.js';
 import type { PolicyAgreement } from './policy-agreement.js';
@@ -152,8 +152,8 @@ export class HeartbeatSender {
   }
 
   /**
-   * Writes the heartbeat to the control topic for external consumers. One at a time, so that a slow cluster
-   * gets fewer.
+   * Writes the heartbeat to the control topic for external consumers, and for `DatabaseGuard`. One at a time, so
+   * that a slow cluster gets fewer.
    */
   private writeRecord(heartbeat: Heartbeat): void {
     const { clock, timing, transport, hashing, auth } = this.context;
@@ -177,11 +177,24 @@ function hasJoined(workQueue: WorkQueue, shard: number): boolean {
 
 /**
  * A heartbeat for external consumers of the control topic, as canonical JSON: `{v, kind, region, actor,
- * process, number, shards: {shard: {lastSeq, stored, applied}}}`.
+ * process, number, renewals, shards: {shard: {lastSeq, stored, applied}}}`.
  */
-function encodeHeartbeatRecord({ region, actor, process, number, shards }: Heartbeat): string {
+function encodeHeartbeatRecord({ region, actor, process, number, renewals, shards }: Heartbeat): string {
   const byShard: Record<string, Json> = {};
   for (const { shard, lastSeq, stored, applied } of shards)
     byShard[String(shard)] = { lastSeq, stored: encodeVector(stored), applied: encodeVector(applied) };
-  return canonicalText({ v: 1, kind: 'heartbeat', region, actor, process, number, shards: byShard });
+  const head = { v: 1, kind: 'heartbeat', region, actor, process, number };
+  return canonicalText({ ...head, renewals: renewals?.count ?? 0, shards: byShard });
+}
+
+/** How often this database had renewed its leases when it wrote a heartbeat record; 0 if it has not written it. */
+export function renewalsInRecord(
+  { value, proof }: IncomingRecord,
+  { identity, auth, hashing }: Pick<RegionContext, 'identity' | 'auth' | 'hashing'>,
+): number {
+  const text = proof && auth.verify(identity.region, value, proof) ? hashing.fromUtf8(value) : undefined;
+  // The region signs other texts with the same key.
+  if (text?.startsWith('{') !== true) return 0;
+  const { actor, renewals = 0 } = JSON.parse(text) as { readonly actor: string; readonly renewals?: number };
+  return actor === identity.actor ? renewals : 0;
 }

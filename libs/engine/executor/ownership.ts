@@ -105,7 +105,7 @@ export class Ownership {
       if (this.changes.length > 0) await this.makeChanges();
       const counted = await this.context.log.countRenewal();
       if (!counted) return this.databaseReplaced();
-      this.parts.owners.renewals = counted.renewals;
+      this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
       await this.renew();
       // The state of a shard that this process owns is in its memory. That of any other shard may lack commits.
       const hasFree = await this.rebalance(counted.isServerChecked);

@@ -4,7 +4,7 @@ import { Signal } from '../runtime/signal.js';
 /** The process that owns each shard of the region, as `Ownership` last read it from the database. */
 export class ShardOwners {
   private rows: ReadonlyMap<number, ShardOwner> = new Map();
-  /** How often the database has renewed its leases; 0 before the first renewal of this process. */
+  /** How often the database has renewed its leases, also if it has forgotten some; 0 before the first renewal of this process. */
   renewals = 0;
   /** Wakes `Ownership`, which reads the owners again. */
   readonly outdated = new Signal();

@@ -1,8 +1,5 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 
-/** By shard and actor. */
-export type LastSeqs = ReadonlyMap<number, ReadonlyMap<Actor, number>>;
-
 /** What the database of a region says about itself. */
 export interface DatabaseState {
   /** The actor that the region uses now. */
@@ -35,8 +32,7 @@ export interface RegionDatabase {
    * Gives the database a new actor, which has to join in all shards. The processes that use it stop.
    *
    * @param replaces all earlier actors of the region
-   * @param lastSeqs by shard, as `ShardActors.lastSeqs`: what the other regions say about these actors
    * @returns `false` if the region uses another actor by now
    */
-  replaceActor(replaces: readonly Actor[], lastSeqs: LastSeqs): Promise<boolean>;
+  replaceActor(replaces: readonly Actor[]): Promise<boolean>;
 }

@@ -1,7 +1,8 @@
-import { regionOf } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import type { Succession } from '../ports/event-log.js';
 import type { SignedRenewals } from '../ports/peers.js';
 import type { Hashing, RecordAuth } from '../ports/record-auth.js';
+import type { DatabaseResponse } from './messages.js';
 
 /*
  * What a region states about its own databases (PROTOCOL §9). Other regions pass it on, and none can make it up: a false
@@ -27,6 +28,19 @@ export function signSuccession(succession: Unsigned<Succession>, signing: Signin
 /** Whether the region of the actor has signed it. */
 export function isSignedSuccession(succession: Succession, signing: Signing): boolean {
   return isSigned(successionText(succession), succession, signing);
+}
+
+/** All databases that a response names, of any region. */
+export function namedActors(
+  { streams, succession, removed }: DatabaseResponse,
+  signing: Signing,
+): ReadonlySet<Actor> {
+  const isSigned = succession !== undefined && isSignedSuccession(succession, signing);
+  return new Set([
+    ...streams.map(({ actor }) => actor),
+    ...(isSigned ? [succession.actor, ...succession.replaces] : []),
+    ...removed.flatMap(([, actors]) => actors),
+  ]);
 }
 
 export function signRenewals(renewals: Unsigned<SignedRenewals>, signing: Signing): SignedRenewals {

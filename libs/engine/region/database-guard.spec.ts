@@ -1,4 +1,5 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
+import { sleep } from '@atoll/engine/ports/clock.js';
 import type { RegionCursorRow } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 import type { DatabaseState } from '@atoll/engine/ports/region-database.js';
@@ -42,6 +43,9 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     isKafkaDown: false,
     stored: 0,
     records: [] as IncomingRecord[],
+    heartbeat: undefined as IncomingRecord | undefined,
+    renewalsInMemory: 0,
+    startMillis: 0,
     answers,
     state: {
       ...{ actor: identity.actor, isConfirmed: true, isServerChecked: true, serverStart: 'now' },
@@ -76,7 +80,12 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     },
     lastOwnRecords: () =>
       world.isKafkaDown ? Promise.reject(new TransportUnavailable('down')) : Promise.resolve(world.records),
-    start: async () => void (world.isServing = true),
+    lastControlRecord: async () => world.heartbeat,
+    renewals: () => world.renewalsInMemory,
+    start: async () => {
+      if (world.startMillis > 0) await sleep(clock, world.startMillis);
+      world.isServing = true;
+    },
     stop: async () => void (world.isServing = false),
     lostCommits: { isSameEvent: async () => !world.areEventsLost },
     restart: () => (world.wasReplaced = true),
@@ -260,4 +269,92 @@ it('checks a database server that was started meanwhile, without an interruption
   guard.serverRestarted(false);
   await clock.advance(1_000);
   expect(world.isServing).toBe(false);
+});
+
+it('does not begin to serve when it learns of a loss while its components start', async () => {
+  const { guard, clock, world } = guarded({ us: nothing }, restartedServer);
+  world.startMillis = 1_000;
+  await guard.start();
+  await clock.advance(500);
+  void guard.refuse('it lacks an event');
+  await clock.advance(2_000);
+  expect(world.isServing).toBe(false);
+  expect(guard.reason).toEqual(stopped('it lacks an event'));
+});
+
+it('after a start of the database server: stops when this process knows a later state', async () => {
+  const { guard, clock, world } = guarded({});
+  await guard.start();
+  world.renewalsInMemory = 101;
+  world.state = { ...world.state, ...restartedServer };
+  guard.serverRestarted(false);
+  await clock.advance(1_000);
+  expect(guard.reason).toEqual(stopped('later state'));
+});
+
+it.each([
+  { actor: identity.actor, renewals: 101, signer: 'eu', isServing: false },
+  { actor: identity.actor, renewals: 100, signer: 'eu', isServing: true },
+  { actor: identity.actor, renewals: 101, signer: 'us', isServing: true },
+  { actor: earlier, renewals: 101, signer: 'eu', isServing: true },
+])('after a start of the database server: compares the last heartbeat in its Kafka, %o', async (given) => {
+  const { guard, clock, world } = guarded({ us: nothing }, restartedServer);
+  const value = testHashing.utf8(JSON.stringify({ actor: given.actor, renewals: given.renewals }));
+  world.heartbeat = { origin: 'eu', shard: 0, value, proof: testAuth(given.signer).sign(value), offset: '9' };
+  await guard.start();
+  await clock.advance(3_000);
+  expect(world.isServing).toBe(given.isServing);
+});
+
+it('asks again when the database server is started a second time during the check', async () => {
+  const { guard, clock, world } = guarded({ us: remembers(100), ap: 'silent' }, restartedServer);
+  await guard.start();
+  await clock.advance(1_000);
+  world.state = { ...world.state, serverStart: 'later' };
+  world.answers['us'] = remembers(101);
+  await clock.advance(5_000);
+  expect(guard.reason).toEqual(stopped('later state'));
+});
+
+it('new: does not serve when another region has removed an earlier database without events', async () => {
+  const { guard, clock } = guarded({ us: { removed: [['eu', [earlier]]] } }, newDatabase);
+  await guard.start();
+  await clock.advance(1_000);
+  expect(guard.reason).toEqual(stopped(earlier));
+});
+
+describe('while a configured region was never started', () => {
+  async function served() {
+    const all = guarded({ us: nothing, ap: 'silent' }, newDatabase);
+    await all.guard.start();
+    await all.clock.advance(11_000);
+    expect(all.world.isServing).toBe(true);
+    return all;
+  }
+
+  it('notices a restored volume', async () => {
+    const { guard, clock, world } = await served();
+    world.answers['us'] = remembers(101);
+    world.state = { ...world.state, ...restartedServer, serverStart: 'later' };
+    guard.serverRestarted(true);
+    await clock.advance(3_000);
+    expect(guard.reason).toEqual(stopped('later state'));
+  });
+
+  it('notices that its database was replaced', async () => {
+    const { guard, clock, world } = await served();
+    const later = { actor: 'eu~later', replaces: [identity.actor] };
+    world.answers['us'] = { succession: signSuccession(later, signing()) };
+    await clock.advance(6_000);
+    expect(guard.reason).toEqual(stopped('joined with another database'));
+  });
+
+  it('serves at once after a restart of the process, and is confirmed when that region responds', async () => {
+    const { guard, clock, world } = guarded({ us: nothing, ap: 'silent' }, { ...newDatabase, renewals: 9 });
+    await guard.start();
+    expect(world).toMatchObject({ isServing: true, state: { isConfirmed: false } });
+    world.answers['ap'] = nothing;
+    await clock.advance(1_000);
+    expect(world.state.isConfirmed).toBe(true);
+  });
 });

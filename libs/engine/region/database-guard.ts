@@ -2,6 +2,7 @@ import { formatDot, regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
+import { renewalsInRecord } from '../anti-entropy/heartbeat-sender.js';
 import type { LostCommits } from '../anti-entropy/lost-commits.js';
 import { sleep, type Clock } from '../ports/clock.js';
 import type { EventLog, RegionIdentity } from '../ports/event-log.js';
@@ -12,7 +13,7 @@ import type { Telemetry } from '../ports/telemetry.js';
 import { TransportUnavailable, type IncomingRecord } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
-import { isSignedRenewals, isSignedSuccession } from '../protocol/succession.js';
+import { isSignedRenewals, isSignedSuccession, namedActors } from '../protocol/succession.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Signal } from '../runtime/signal.js';
@@ -27,6 +28,10 @@ export interface DatabaseGuardParts {
   readonly requests: Pick<PeerRequests, 'one'>;
   /** The last record of each partition of this region's own topic in its own cluster. @throws TransportUnavailable */
   readonly lastOwnRecords: () => Promise<readonly IncomingRecord[]>;
+  /** The last record of the control topic in that cluster. @throws TransportUnavailable */
+  readonly lastControlRecord: () => Promise<IncomingRecord | undefined>;
+  /** The most renewals of this database that this process has seen. */
+  readonly renewals: () => number;
   readonly auth: RecordAuth;
   readonly hashing: Hashing;
   readonly clock: Clock;
@@ -39,15 +44,16 @@ export interface DatabaseGuardParts {
   readonly restart: () => void;
 }
 
-/** A search for signs that the database lacks something. */
-interface Search {
-  /** The database is new, and may have replaced the real one. Otherwise its server was started, perhaps with earlier data. */
-  readonly isNew: boolean;
+/** The check of a database that is new, or whose server was started, perhaps with earlier data. */
+interface Check {
+  /** The start of the server that is checked. */
+  readonly serverStart: string;
+  /** The database has never served, and may have replaced the real one. */
+  readonly isFirst: boolean;
   readonly beganMillis: number;
   readonly silent: Set<string>;
   isKafkaRead: boolean;
-  hasResponse: boolean;
-  /** The most renewals of this database that another region remembers. */
+  /** The most renewals of this database that another region or Kafka remembers. */
   renewals: number;
 }
 
@@ -77,7 +83,11 @@ const starting = (): OperatingError =>
  */
 export class DatabaseGuard {
   private refusal: OperatingError | undefined = starting();
-  private search: Search | undefined;
+  private isCheckDue = false;
+  private check: Check | undefined;
+  /** While the database is not confirmed: the regions that have not said yet whether they know an earlier one. */
+  private unheard: Set<string> | undefined;
+  private askedAllMillis = -Infinity;
   /** Regions that continue without this database, because an operator has removed this region. */
   private readonly removedBy = new Set<string>();
   private isServing = false;
@@ -95,11 +105,12 @@ export class DatabaseGuard {
   /** Resolves before the region serves, if that is not certain yet. @throws LogUnavailable */
   async start(): Promise<void> {
     const state = await this.parts.database.read();
+    if (!state.isConfirmed) this.unheard = new Set(this.parts.regions);
     if (state.loss !== undefined) await this.refuse(state.loss);
-    else if (state.isConfirmed && state.isServerChecked) {
+    else if (state.isServerChecked && !hasNeverServed(state)) {
       await Promise.race([this.askAll(), sleep(this.parts.clock, firstQuestionMillisMax)]);
-      if (!this.isRefused) await this.startServing();
-    } else this.beginSearch(state);
+      await this.startServing();
+    } else this.serverRestarted(true);
     this.running = this.run();
   }
 
@@ -113,12 +124,12 @@ export class DatabaseGuard {
   /**
    * The database server was started while this process was running.
    *
-   * @param isUncertain the process does not know the state of all shards, so nothing is served until the search has ended
+   * @param isUncertain the process does not know the state of all shards, so nothing is served until the check has ended
    */
   serverRestarted(isUncertain: boolean): void {
     if (isUncertain) this.refusal ??= starting();
-    if (this.search || this.isRefused) return;
-    this.search = this.newSearch(false);
+    if (this.isCheckDue) return;
+    this.isCheckDue = true;
     this.wake.notify();
   }
 
@@ -132,11 +143,10 @@ export class DatabaseGuard {
       `Region '${region}' has stopped: ${loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If the earlier database is ` +
         `lost, switch its server off, and run: atoll region join ${region}`,
     );
-    this.search = undefined;
     telemetry.gauge('writes_failing', 1);
     telemetry.log('error', this.refusal.message, { actor: identity.actor });
-    await this.stopServing();
-    await ignoreStorageErrors(() => database.recordLoss(loss));
+    // The other processes learn it from the database, also if this one takes long to stop.
+    await Promise.all([this.stopServing(), ignoreStorageErrors(() => database.recordLoss(loss))]);
   }
 
   private get isRefused(): boolean {
@@ -146,73 +156,93 @@ export class DatabaseGuard {
   private async run(): Promise<void> {
     const { clock, database, identity } = this.parts;
     while (!this.isStopping) {
-      await this.wake.wait(clock, this.search || this.refusal ? roundMillis : watchMillis);
+      const isWaiting = this.isCheckDue || this.refusal !== undefined || this.unheard !== undefined;
+      await this.wake.wait(clock, isWaiting ? roundMillis : watchMillis);
       if (this.isStopping) return;
       await ignoreStorageErrors(async () => {
-        if (this.search) await this.continueSearch(this.search);
-        else if (this.refusal) {
-          if ((await database.read()).actor !== identity.actor) this.parts.restart();
-        } else await this.askAll();
+        if (!this.isRefused) await (this.isCheckDue ? this.continueCheck() : this.watch());
+        else if ((await database.read()).actor !== identity.actor) this.parts.restart();
       });
     }
   }
 
+  /** Asks whether the database was replaced or removed. Confirms it when all regions have responded once. */
+  private async watch(): Promise<void> {
+    const { clock, database } = this.parts;
+    if (!this.unheard || clock.monotonicMillis() - this.askedAllMillis >= watchMillis) await this.askAll();
+    else await Promise.all([...this.unheard].map((region) => this.ask(region)));
+    if (this.unheard?.size !== 0 || this.isRefused) return;
+    const { isServerChecked, serverStart } = await database.read();
+    if (isServerChecked) await this.confirm(serverStart);
+  }
+
   private async askAll(): Promise<void> {
+    this.askedAllMillis = this.parts.clock.monotonicMillis();
     await Promise.all(this.parts.regions.map((region) => this.ask(region)));
   }
 
-  private beginSearch({ isConfirmed }: DatabaseState): void {
-    this.search = this.newSearch(!isConfirmed);
-    this.wake.notify();
-  }
-
-  private newSearch(isNew: boolean): Search {
-    const { clock, regions } = this.parts;
-    return {
-      ...{ isNew, beganMillis: clock.monotonicMillis(), silent: new Set(regions) },
-      ...{ isKafkaRead: false, hasResponse: false, renewals: 0 },
-    };
-  }
-
-  private async continueSearch(search: Search): Promise<void> {
+  private async continueCheck(): Promise<void> {
     const { clock, database, regions } = this.parts;
-    search.isKafkaRead ||= await this.readOwnTopic(search);
-    await Promise.all([...search.silent].map((region) => this.ask(region, search)));
-    if (this.search !== search) return;
+    const check = (this.check ??= this.newCheck(await database.read()));
+    check.isKafkaRead ||= await this.readKafka(check);
+    await Promise.all([...check.silent].map((region) => this.ask(region, check)));
+    if (this.isRefused) return;
+    const renewals = Math.max(check.renewals, this.parts.renewals());
     // Read after the responses, which can only name renewals that this database has had.
     const state = await database.read();
     // Another process of this region has noticed it.
     if (state.loss !== undefined) return this.refuse(state.loss);
-    if (search.renewals > state.renewals)
-      return this.refuse(
-        'the other regions know a later state of its database, so that was restored, or is a copy',
-      );
-    const isComplete = search.isKafkaRead && search.silent.size === 0;
-    const waitedMillis = clock.monotonicMillis() - search.beganMillis;
-    const isEnough = search.isNew
-      ? search.isKafkaRead && waitedMillis >= firstStartMillisMax
-      : (search.isKafkaRead || search.hasResponse || regions.length === 0) &&
-        waitedMillis >= restartMillisMax;
+    if (renewals > state.renewals)
+      return this.refuse('a later state of its database is known, so that was restored, or is a copy');
+    if (state.serverStart !== check.serverStart) return void (this.check = this.newCheck(state));
+    const isComplete = check.isKafkaRead && check.silent.size === 0;
+    const waitedMillis = clock.monotonicMillis() - check.beganMillis;
+    const hasResponse = check.isKafkaRead || check.silent.size < regions.length || regions.length === 0;
+    const isEnough = check.isFirst
+      ? check.isKafkaRead && waitedMillis >= firstStartMillisMax
+      : hasResponse && waitedMillis >= restartMillisMax;
     if (!isComplete && !isEnough) return;
-    // A new database is confirmed only when all regions have responded.
-    const isConfirmed = isComplete || !search.isNew;
-    await database.confirm(state.serverStart, isConfirmed);
-    if (isConfirmed) this.search = undefined;
+    await this.confirm(check.serverStart);
+    this.check = undefined;
+    this.isCheckDue = false;
     await this.startServing();
   }
 
-  /** Returns whether the cluster has responded. */
-  private async readOwnTopic(search: Search): Promise<boolean> {
-    const { identity, hashing, lastOwnRecords, log } = this.parts;
+  private newCheck(state: DatabaseState): Check {
+    const { clock, regions } = this.parts;
+    return {
+      ...{
+        serverStart: state.serverStart,
+        isFirst: hasNeverServed(state),
+        beganMillis: clock.monotonicMillis(),
+      },
+      ...{ silent: new Set(regions), isKafkaRead: false, renewals: 0 },
+    };
+  }
+
+  private async confirm(serverStart: string): Promise<void> {
+    const isConfirmed = (this.unheard?.size ?? 0) === 0;
+    await this.parts.database.confirm(serverStart, isConfirmed);
+    if (isConfirmed) this.unheard = undefined;
+  }
+
+  /** Compares the database with the last records that this region wrote to its Kafka. @returns whether the cluster has responded */
+  private async readKafka(check: Check): Promise<boolean> {
+    const { identity, hashing, lastControlRecord, lastOwnRecords, log } = this.parts;
     const { region, actor } = identity;
     const proofs = new OriginProofs({ ...this.parts, region });
     let records: readonly IncomingRecord[];
+    let heartbeat: IncomingRecord | undefined;
     try {
-      records = await lastOwnRecords();
+      [records, heartbeat] = await Promise.all([
+        lastOwnRecords(),
+        check.isFirst ? undefined : lastControlRecord(),
+      ]);
     } catch (error) {
       if (error instanceof TransportUnavailable) return false;
       throw error;
     }
+    if (heartbeat) check.renewals = Math.max(check.renewals, renewalsInRecord(heartbeat, this.parts));
     const cursors = await log.cursors();
     for (const { value, proof } of records) {
       const bytes = unpackEvents(value)?.at(-1);
@@ -223,23 +253,20 @@ export class DatabaseGuard {
       if (!event) continue;
       const { dot, shard } = event;
       const stored = cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0;
-      if (search.isNew) await this.foundEarlier(dot.actor, 'its Kafka topic');
-      else if (dot.actor === actor && dot.seq > stored)
+      if (this.unheard) await this.refuseIfEarlier(dot.actor, 'its Kafka topic');
+      if (dot.actor === actor && dot.seq > stored)
         await this.refuse(`its database lacks ${formatDot(dot, shard)}, which its Kafka topic has`);
     }
     return true;
   }
 
   /** Asks a region what it knows about the databases of this one. */
-  private async ask(region: string, search?: Search): Promise<void> {
+  private async ask(region: string, check?: Check): Promise<void> {
     const { identity, requests } = this.parts;
     const expected = { kind: 'database', millisMax: requestMillisMax } as const;
     try {
-      const { streams, renewals, succession, removed } = await requests.one(
-        region,
-        { kind: 'database' },
-        expected,
-      );
+      const response = await requests.one(region, { kind: 'database' }, expected);
+      const { streams, renewals, succession, removed } = response;
       if (succession?.replaces.includes(identity.actor) && isSignedSuccession(succession, this.parts))
         return await this.refuse('it has joined with another database in the meantime');
       const isRemoved = removed.some(([, actors]) => actors.includes(identity.actor));
@@ -248,14 +275,17 @@ export class DatabaseGuard {
       // One faulty region of several cannot stop this one.
       if (this.removedBy.size > this.parts.regions.length / 2)
         return await this.refuse('it was removed, and the other regions continue without its database');
-      if (!search) return;
-      search.silent.delete(region);
-      search.hasResponse = true;
+      // Only the first response of each region counts, so none can stop this one later without a signature.
+      if (this.unheard?.has(region) === true) {
+        for (const actor of namedActors(response, this.parts))
+          await this.refuseIfEarlier(actor, `region '${region}'`);
+        this.unheard?.delete(region);
+      }
+      if (!check) return;
       if (renewals?.actor === identity.actor && isSignedRenewals(renewals, this.parts))
-        search.renewals = Math.max(search.renewals, renewals.count);
-      if (search.isNew) for (const { actor } of streams) await this.foundEarlier(actor, `region '${region}'`);
-      else await this.compare(region, streams);
-      if (search.isNew && succession) await this.foundEarlier(succession.actor, `region '${region}'`);
+        check.renewals = Math.max(check.renewals, renewals.count);
+      await this.compare(region, streams);
+      check.silent.delete(region);
     } catch (error) {
       // A region with an earlier release refuses the question.
       if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
@@ -276,14 +306,14 @@ export class DatabaseGuard {
     }
   }
 
-  private async foundEarlier(actor: Actor, where: string): Promise<void> {
+  private async refuseIfEarlier(actor: Actor, where: string): Promise<void> {
     const { identity } = this.parts;
     if (regionOf(actor) !== identity.region || actor === identity.actor) return;
     await this.refuse(`its database is new, but ${where} knows an earlier one (${actor})`);
   }
 
   private async startServing(): Promise<void> {
-    if (!this.isServing) {
+    if (!this.isServing && !this.isRefused) {
       try {
         await this.parts.start();
       } catch (error) {
@@ -291,9 +321,11 @@ export class DatabaseGuard {
         if (isStorageError(error)) return this.parts.restart();
         throw error;
       }
+      this.isServing = true;
     }
-    this.isServing = true;
-    this.refusal = undefined;
+    // A loss may have become known while the components started.
+    if (this.isRefused) await this.stopServing();
+    else this.refusal = undefined;
   }
 
   private async stopServing(): Promise<void> {
@@ -301,6 +333,11 @@ export class DatabaseGuard {
     this.isServing = false;
     await this.parts.stop();
   }
+}
+
+/** Only a database that has passed its first check renews leases. */
+function hasNeverServed({ isConfirmed, renewals }: DatabaseState): boolean {
+  return !isConfirmed && renewals === 0;
 }
 
 /** What failed is tried again in the next round. */

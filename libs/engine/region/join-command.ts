@@ -1,23 +1,28 @@
-import type { Actor } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { LostCommits } from '../anti-entropy/lost-commits.js';
 import { sleep, type Clock } from '../ports/clock.js';
 import type { EventLog, RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { DatabaseState, LastSeqs, RegionDatabase } from '../ports/region-database.js';
+import type { Hashing, RecordAuth } from '../ports/record-auth.js';
+import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
 import type { JoinReport } from '../ports/service.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
+import { namedActors } from '../protocol/succession.js';
+import { streamKey } from '../runtime/stream-key.js';
 import type { DatabaseGuard } from './database-guard.js';
 
 export interface JoinCommandParts {
   readonly identity: RegionIdentity;
-  readonly database: RegionDatabase;
+  readonly database: Pick<RegionDatabase, 'read' | 'replaceActor'>;
   readonly log: Pick<EventLog, 'cursors'>;
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
   readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
+  readonly auth: RecordAuth;
+  readonly hashing: Hashing;
   readonly clock: Clock;
   readonly guard: Pick<DatabaseGuard, 'reason'>;
   /** Why the region does not serve although its database may be used: it is joining. */
@@ -26,12 +31,21 @@ export interface JoinCommandParts {
   readonly restart: () => void;
 }
 
+type Responses = ReadonlyMap<string, DatabaseResponse>;
+
+/** How many events of one actor and shard this database has, and the other regions. */
+interface ComparedStream {
+  readonly actor: Actor;
+  here: number;
+  elsewhere: number;
+  /** The other regions take no more of them. */
+  isEnded: boolean;
+}
+
 /** Longer than the pause between two renewals of a database that is in use. */
 const watchedMillis = 3_000;
 const requestMillisMax = 3_000;
 const checkMillisMax = 10_000;
-/** Earlier databases that one other region may name. */
-const namedMax = 100;
 const pauseMillis = 250;
 
 /**
@@ -59,22 +73,24 @@ export class JoinCommand {
       return { state: isJoining ? 'joining' : 'joined', isApplied: false, reason, missing: 0, onlyHere: 0 };
     }
     const responses = await this.askAll();
-    const { missing, onlyHere, earlier, lastSeqs } = await this.compare(responses);
+    const { missing, onlyHere } = await this.compare(responses);
     const report = { reason: refusal.message, missing, onlyHere };
     if (!apply) return { state: 'stopped', isApplied: false, ...report };
     await this.requireUnused(responses, state.renewals);
-    const isApplied = await database.replaceActor([...earlier].sort(), lastSeqs);
+    const isApplied = await database.replaceActor(await this.earlierActors(responses));
     restart();
     return { state: 'joining', isApplied, ...report };
   }
 
-  /** After a start of the database server, the region needs a moment to notice what is missing. */
+  /** With a new database, or after a start of its server, the region needs a moment to notice what is missing. */
   private async readWhenChecked(): Promise<DatabaseState> {
-    const { clock, database } = this.parts;
+    const { clock, database, guard, identity } = this.parts;
     const untilMillis = clock.monotonicMillis() + checkMillisMax;
     for (;;) {
       const state = await database.read();
-      if (state.loss !== undefined || state.isServerChecked) return state;
+      const isUsable = state.isServerChecked && state.loss === undefined && guard.reason === undefined;
+      if (isUsable || guard.reason?.code === 'database_replaced' || state.actor !== identity.actor)
+        return state;
       if (clock.monotonicMillis() > untilMillis)
         throw new OperatingError('unavailable', 'it is not certain yet whether the database lacks anything');
       await sleep(clock, pauseMillis);
@@ -82,7 +98,7 @@ export class JoinCommand {
   }
 
   /** @throws OperatingError unavailable if a region does not respond that the others have not removed */
-  private async askAll(): Promise<ReadonlyMap<string, DatabaseResponse>> {
+  private async askAll(): Promise<Responses> {
     const { regions, requests } = this.parts;
     const expected = { kind: 'database', millisMax: requestMillisMax } as const;
     const responses = new Map<string, DatabaseResponse>();
@@ -99,61 +115,51 @@ export class JoinCommand {
       [...responses.values()].every(({ removed }) => removed.some(([one]) => one === region));
     const silent = regions.find((region) => !responses.has(region) && !isRemoved(region));
     if (silent === undefined) return responses;
-    const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} is lost for good, run: atoll region remove ${silent}`;
+    const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} is lost for good, run: atoll region remove ${silent}. If no region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
     throw new OperatingError('unavailable', detail);
   }
 
-  /** Compares this region's own events here and in the other regions. @throws OperatingError database_replaced */
-  private async compare(responses: ReadonlyMap<string, DatabaseResponse>): Promise<{
-    readonly missing: number;
-    readonly onlyHere: number;
-    readonly earlier: ReadonlySet<Actor>;
-    readonly lastSeqs: LastSeqs;
-  }> {
+  /**
+   * Counts the events of this region that the database lacks, and those that only it has.
+   *
+   * @throws OperatingError database_replaced if it has events that the other regions cannot take
+   */
+  private async compare(responses: Responses): Promise<Pick<JoinReport, 'missing' | 'onlyHere'>> {
     const { identity, log } = this.parts;
-    const ownPrefix = `${identity.region}~`;
-    const here = new Map(
-      [...(await log.cursors())].flatMap(([shard, rows]) =>
-        rows
-          .filter(({ actor, stored }) => actor.startsWith(ownPrefix) && stored > 0)
-          .map((row): [string, typeof row] => [`${shard} ${row.actor}`, row]),
-      ),
-    );
-    const elsewhere = new Map<string, number>();
-    const ends = new Map<string, { shard: number; actor: Actor; last: number; isEnded: boolean }>();
-    const earlier = new Set<Actor>([identity.actor, ...[...here.values()].map(({ actor }) => actor)]);
-    for (const [region, { streams, succession }] of responses) {
-      const named = succession ? [succession.actor, ...succession.replaces] : [];
-      for (const actor of named.slice(0, namedMax)) if (actor.startsWith(ownPrefix)) earlier.add(actor);
-      for (const theirs of streams) {
+    const cursors = await log.cursors();
+    const streams = new Map<string, ComparedStream>();
+    const streamOf = (shard: number, actor: Actor): ComparedStream =>
+      getOrPut(streams, streamKey(shard, actor), () => ({ actor, here: 0, elsewhere: 0, isEnded: false }));
+    for (const [shard, rows] of cursors)
+      for (const { actor, stored } of rows) streamOf(shard, actor).here = stored;
+    for (const [region, response] of responses)
+      for (const theirs of response.streams) {
         const { shard, actor, seq, end } = theirs;
-        if (!actor.startsWith(ownPrefix)) continue;
-        const key = `${shard} ${actor}`;
-        const ofActor = getOrPut(ends, key, () => ({ shard, actor, last: 0, isEnded: false }));
-        ofActor.last = Math.max(ofActor.last, end ?? seq);
-        ofActor.isEnded ||= end !== undefined;
-        earlier.add(actor);
-        elsewhere.set(key, Math.max(elsewhere.get(key) ?? 0, seq));
-        const own = here.get(key);
+        const stream = streamOf(shard, actor);
+        // A region that has not learned of the end yet has at most what the others had.
+        stream.elsewhere = Math.max(stream.elsewhere, end ?? seq);
+        stream.isEnded ||= end !== undefined;
+        const own = cursors.get(shard)?.find((row) => row.actor === actor && row.stored > 0);
         if (own && !(await this.isSameStream(region, theirs, own))) throw forked(region, actor);
       }
-    }
-    const lastSeqs = new Map<number, Map<Actor, number>>();
-    for (const [key, { shard, actor, last, isEnded }] of ends) {
-      // A region that has not learned of the end yet has at most what the others had.
-      if (!isEnded) continue;
-      const own = here.get(key)?.stored ?? 0;
-      if (own > last) throw ended(own - last, actor);
-      getOrPut(lastSeqs, shard, () => new Map<Actor, number>()).set(actor, last);
-    }
     let missing = 0;
     let onlyHere = 0;
-    for (const key of new Set([...here.keys(), ...elsewhere.keys()])) {
-      const difference = (elsewhere.get(key) ?? 0) - (here.get(key)?.stored ?? 0);
-      if (difference > 0) missing += difference;
-      else onlyHere -= difference;
+    for (const { actor, here, elsewhere, isEnded } of streams.values()) {
+      if (isEnded && here > elsewhere) throw ended(here - elsewhere, actor);
+      if (regionOf(actor) !== identity.region) continue;
+      missing += Math.max(0, elsewhere - here);
+      onlyHere += Math.max(0, here - elsewhere);
     }
-    return { missing, onlyHere, earlier, lastSeqs };
+    return { missing, onlyHere };
+  }
+
+  /** All databases of this region that are known anywhere. A region accepts only an actor that replaces those that it knows. */
+  private async earlierActors(responses: Responses): Promise<readonly Actor[]> {
+    const { identity, log } = this.parts;
+    const here = [...(await log.cursors()).values()].flat().map(({ actor }) => actor);
+    const elsewhere = [...responses.values()].flatMap((response) => [...namedActors(response, this.parts)]);
+    const all = new Set([identity.actor, ...here, ...elsewhere]);
+    return [...all].filter((actor) => regionOf(actor) === identity.region).sort();
   }
 
   /** Whether one stream continues the other. */
@@ -170,10 +176,7 @@ export class JoinCommand {
   }
 
   /** @throws OperatingError precondition_failed if a database of this region is in use */
-  private async requireUnused(
-    before: ReadonlyMap<string, DatabaseResponse>,
-    ownRenewals: number,
-  ): Promise<void> {
+  private async requireUnused(before: Responses, ownRenewals: number): Promise<void> {
     const { clock, database, identity } = this.parts;
     await sleep(clock, watchedMillis);
     for (const [region, { renewals }] of await this.askAll()) {

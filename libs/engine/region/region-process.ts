@@ -100,6 +100,11 @@ export class RegionProcess implements RegionService {
     return this.components.lostCommits;
   }
 
+  /** See `ShardOwners.renewals`. */
+  get renewals(): number {
+    return this.components.owners.renewals;
+  }
+
   /** Calls the handler when this process has noticed that the database lost commits. It stops then. */
   onLoss(handler: (loss: OperatingError) => void): void {
     this.lossHandler = handler;

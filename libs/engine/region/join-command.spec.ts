@@ -1,0 +1,137 @@
+import { expect, it } from 'vitest';
+import { OperatingError } from '@atoll/core/errors.js';
+import { ManualClock } from '@atoll/simulation/manual-clock.js';
+import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
+import { PeerUnavailable } from '../ports/peers.js';
+import type { DatabaseState } from '../ports/region-database.js';
+import type { DatabaseResponse } from '../protocol/messages.js';
+import { signRenewals, signSuccession } from '../protocol/succession.js';
+import { JoinCommand } from './join-command.js';
+
+const identity = { region: 'eu', actor: 'eu~2', shards: 1 };
+const signing = (region = 'eu') => ({ auth: testAuth(region), hashing: testHashing });
+const stopped = new OperatingError('database_replaced', 'it was restored');
+
+type Answer = Partial<DatabaseResponse> | 'silent';
+
+/** A region that has stopped, unless the test changes `world`. `stored`: its cursors, by actor. */
+function commanded(answers: Record<string, Answer>, stored: Record<string, number> = {}) {
+  const clock = new ManualClock();
+  const world = {
+    answers,
+    reason: stopped as OperatingError | undefined,
+    replaces: undefined as readonly string[] | undefined,
+    state: {
+      ...{ actor: identity.actor, isConfirmed: true, isServerChecked: true, serverStart: 'now' },
+      ...{ renewals: 7, loss: 'it was restored' },
+    } as DatabaseState,
+  };
+  const rows = Object.entries(stored).map(([actor, seq]) => {
+    return { actor, stored: seq, hash: 'h', applied: seq, causal: seq };
+  });
+  const command = new JoinCommand({
+    ...{ identity, clock, ...signing(), regions: Object.keys(answers) },
+    database: {
+      read: async () => world.state,
+      replaceActor: async (replaces) => ((world.replaces = replaces), true),
+    },
+    log: { cursors: async () => new Map([[0, rows]]) },
+    requests: {
+      one: async (region: string) => {
+        const answer = world.answers[region];
+        if (answer === 'silent') throw new PeerUnavailable(region);
+        return { kind: 'database', streams: [], removed: [], ...answer } as never;
+      },
+    },
+    lostCommits: { isSameEvent: async () => true },
+    guard: {
+      get reason() {
+        return world.reason;
+      },
+    },
+    joining: () => undefined,
+    restart: () => undefined,
+  });
+  /** Runs the command with `--apply`. `meanwhile` happens a second later. */
+  const apply = async (meanwhile: () => void = () => undefined) => {
+    clock.after(1_000, meanwhile);
+    const running = command.run(true);
+    running.catch(() => undefined);
+    await clock.advance(30_000);
+    return running;
+  };
+  return { world, apply };
+}
+
+const stream = (actor: string, seq: number, more = {}) => ({ shard: 0, actor, seq, hash: 'h', ...more });
+
+it('changes nothing in a region that needs no new actor', async () => {
+  const { world, apply } = commanded({ us: {} });
+  world.reason = undefined;
+  world.state = { ...world.state, loss: undefined };
+  expect(await apply()).toMatchObject({ state: 'joined', isApplied: false });
+  expect(world.replaces).toBeUndefined();
+});
+
+it('waits until a region with an empty database has found its earlier one', async () => {
+  const { world, apply } = commanded({ us: { streams: [stream('eu~1', 3)] } });
+  world.reason = new OperatingError('unavailable', 'it starts');
+  world.state = { ...world.state, isConfirmed: false, loss: undefined };
+  expect(await apply(() => (world.reason = stopped))).toMatchObject({ isApplied: true, missing: 3 });
+});
+
+it('waits until this process has stopped, if another one has noticed the loss', async () => {
+  const { world, apply } = commanded({ us: {} });
+  world.reason = undefined;
+  expect(await apply(() => (world.reason = stopped))).toMatchObject({ isApplied: true });
+});
+
+it('replaces every database that a region has accepted or removed, also those without events', async () => {
+  const many = Array.from({ length: 200 }, (_, index) => `eu~a${index}`);
+  const { world, apply } = commanded({
+    us: { succession: signSuccession({ actor: 'eu~1', replaces: many }, signing()) },
+    ap: {
+      succession: signSuccession({ actor: 'eu~forged', replaces: [] }, signing('ap')),
+      removed: [['eu', ['eu~0']]],
+    },
+  });
+  await apply();
+  expect(world.replaces).toEqual(['eu~0', 'eu~1', 'eu~2', ...many].sort());
+});
+
+it('is refused while another region receives heartbeats of the earlier database', async () => {
+  const receives = (count: number): Answer => ({
+    renewals: signRenewals({ actor: 'eu~2', count }, signing()),
+  });
+  const { world, apply } = commanded({ us: receives(8) });
+  await expect(apply(() => (world.answers['us'] = receives(9)))).rejects.toThrow(/is in use/);
+  expect(await apply()).toMatchObject({ isApplied: true });
+});
+
+it('is refused while processes run on this database', async () => {
+  const { world, apply } = commanded({ us: {} });
+  await expect(apply(() => (world.state = { ...world.state, renewals: 8 }))).rejects.toThrow(
+    /another process uses this database/,
+  );
+});
+
+it('is refused while a region is silent that the others have not removed', async () => {
+  const { world, apply } = commanded({ us: {}, ap: 'silent' });
+  await expect(apply()).rejects.toThrow(/atoll region remove ap/);
+  world.answers['us'] = { removed: [['ap', ['ap~1']]] };
+  expect(await apply()).toMatchObject({ isApplied: true });
+});
+
+it('says how to continue when no region runs in which another one could be removed', async () => {
+  await expect(commanded({ us: 'silent' }).apply()).rejects.toThrow(/ATOLL_PEERS/);
+});
+
+it('fails if the database has other events under the same numbers', async () => {
+  const { apply } = commanded({ us: { streams: [stream('eu~2', 3, { hash: 'other' })] } }, { 'eu~2': 3 });
+  await expect(apply()).rejects.toThrow(/under the same numbers/);
+});
+
+it.each(['eu~1', 'ap~1'])('fails if the database has events of %s that the others refuse', async (actor) => {
+  const { apply } = commanded({ us: { streams: [stream(actor, 3, { end: 3 })] } }, { [actor]: 5 });
+  await expect(apply()).rejects.toThrow(`2 events of ${actor}`);
+});
