@@ -36,7 +36,9 @@ const returnTo = (world: MemoryWorld, snapshot: MemoryDatabase, next = 2): Promi
 };
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
-  world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`);
+  expect(
+    world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`),
+  ).resolves.toBeUndefined();
 
 /** A database that no longer counts runs once more, and publishes a write to the Kafka of all regions. */
 async function writeLate(world: MemoryWorld, old: MemoryDatabase): Promise<void> {
@@ -54,7 +56,10 @@ async function destroy(world: MemoryWorld, region: string, remaining: readonly s
 }
 
 async function remove(world: MemoryWorld, region: string, remaining: readonly string[]): Promise<void> {
-  for (const one of remaining) await world.run(world.region(one).removeRegion(region, true, 15_000));
+  for (const one of remaining) {
+    const removing = world.region(one).removeRegion(region, true, 15_000);
+    await expect(world.run(removing)).resolves.toMatchObject({ isApplied: true });
+  }
   await world.clock.advance(3_000);
 }
 
@@ -167,6 +172,7 @@ it('a database that has a lost event of another region does not join', async () 
   await returnTo(world, snapshotOfAp);
   await world.clock.advance(30_000);
   expect(world.region('ap').refusal?.message).toContain('empty database');
+  expect(world.databases.get('ap')!.shard(world.shardOf('likes', 'a')).actors.isJoined).toBe(false);
 });
 
 describe('a causal write whose dependency is lost', () => {
@@ -196,7 +202,7 @@ describe('a causal write whose dependency is lost', () => {
             .read({ type: 'likes', id: reply }, { maxWaitMillis, level: { kind: 'causal' }, ...more }),
         );
       const { session } = await read({});
-      expect((await read({ session })).value?.['count']).toBe(1);
+      await expect(read({ session })).resolves.toMatchObject({ value: { count: 1 } });
     }
   });
 
@@ -224,6 +230,10 @@ it('two regions serve again although a write has survived without the one that i
   for (const region of regions) await like(world, region, post);
   await world.converged();
   for (const region of regions) expect(await likesIn(world, region, post)).toBe(3);
+  const history = await world.run(world.region('ap').history({ type: 'likes', id: post }, { limit: 9 }));
+  expect(history.filter(({ state }) => state === 'discarded')).toMatchObject([
+    { event: { dot: { actor: 'us~1' } } },
+  ]);
 });
 
 it('an operator removes a region for which all others wait with new databases', async () => {
@@ -245,7 +255,8 @@ it('a region has more databases than the limit for actors that were not accepted
   const world = await started({ shards: 1, limits: { actorsPerRegionMax: 1 } });
   for (let next = 2; next <= 6; next += 1) {
     await like(world, 'eu');
-    await world.converged();
+    await world.clock.advance(1_000);
+    expect(await likesIn(world, 'us')).toBe(next - 1);
     await returnTo(world, snapshotOf(world, 'eu'), next);
     await joined(world, 'eu');
   }

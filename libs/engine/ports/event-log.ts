@@ -457,7 +457,7 @@ export interface EventLog {
     bytesMax?: number,
   ): Promise<readonly ListedRow[]>;
   /**
-   * Discarded strong events of the whole region or of the given commands, ordered by shard, actor and
+   * Discarded events of the whole region or of the given commands, ordered by shard, actor and
    * sequence number.
    */
   discarded(query: {

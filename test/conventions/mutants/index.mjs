@@ -2,6 +2,7 @@ import { groupMutants } from './groups.mjs';
 import { escrowMutants } from './escrow.mjs';
 import { clientMutants } from './clients.mjs';
 import { interfaceMutants } from './interfaces.mjs';
+import { joiningMutants } from './joining.mjs';
 import { membershipMutants } from './membership.mjs';
 import { protectionMutants } from './protection.mjs';
 import { readAndWriteMutants } from './reads-and-writes.mjs';
@@ -26,4 +27,5 @@ export const mutants = [
   ...interfaceMutants,
   ...clientMutants,
   ...protectionMutants,
+  ...joiningMutants,
 ];
