@@ -1,5 +1,5 @@
 import type { Step, StrongModel } from './strong-model.js';
-import { all, type Loss, type State } from './strong-state.js';
+import { all, databaseOf, mostOf, newActor, type Restore, type State } from './strong-state.js';
 
 export interface Exploration {
   /** Number of different states. */
@@ -61,7 +61,8 @@ const identity = [0, 1, 2] as const;
 const swapped = [0, 2, 1] as const;
 
 function keyAs(state: State, order: readonly number[]): string {
-  const by = <T>(list: readonly T[]): readonly T[] => order.flatMap((at) => list.slice(at, at + 1));
+  const by = <T>(list: readonly T[]): readonly T[] =>
+    [...order, newActor].flatMap((at) => list.slice(at, at + 1));
   const streams = by(state.streams).map((stream) =>
     stream
       .map((entry) => {
@@ -95,19 +96,20 @@ function keyAs(state: State, order: readonly number[]): string {
     state.log.join(''),
     state.acknowledged,
     reading,
-    state.loss ? lossKey(state.loss, by) : '',
+    state.restore ? restoreKey(state, state.restore, by) : '',
   ].join('|');
 }
 
-function lossKey(
-  { at, formerEpoch, acceptances, hasJoined }: Loss,
+function restoreKey(
+  state: State,
+  { at, accepted, required, hasJoined }: Restore,
   by: <T>(list: readonly T[]) => readonly T[],
 ): string {
-  const isLost = by(all.map((region) => (region === at ? 'x' : '-'))).join('');
-  // They do not matter any more.
-  if (hasJoined) return `${isLost}${formerEpoch}`;
-  const given = by(acceptances).map((one) => (one ? `${one.promised}${by(one.stored).join('')}` : '-'));
-  return `${isLost}${formerEpoch}${given.join('/')}`;
+  const roles = by(all.map((region) => (region === at ? 'x' : accepted[region] ? '+' : '-'))).join('');
+  if (hasJoined) return roles;
+  // What the region has already makes no difference.
+  const { promised, stored } = mostOf(required, databaseOf(state, at));
+  return `${roles}${promised}${by(stored).join('')}`;
 }
 
 /**

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { explore } from './explore.js';
 import { StrongModel } from './strong-model.js';
-import { growing, losing, protocolRules, shrinking, wrongRules } from './strong-rules.js';
+import { growing, protocolRules, restoring, shrinking, wrongRules } from './strong-rules.js';
 import type { Bounds } from './strong-state.js';
 import { isFullSize } from '../scenario-size.js';
 
@@ -40,24 +40,36 @@ describe('a change of the membership', () => {
   });
 });
 
-it('a region that loses its database, and joins with an empty one, forgets no vote and no decided event', () => {
-  const bounds = isFullSize ? losing : { ...losing, writes: 1 };
-  const model = new StrongModel(protocolRules, bounds);
-  const { counterexample, states } = explore(model, model.withFirstLeader(), statesMax);
-  expect(counterexample).toBeUndefined();
-  process.stdout.write(`explored ${states} states with a lost database\n`);
+describe('a region whose database is restored', () => {
+  it('can return to every earlier log and promise, also to an empty database', () => {
+    const model = new StrongModel(protocolRules, restoring);
+    const state = model.after(['us executes write 0 in epoch 1', 'us promises 2 to us']);
+    const restored = model.steps(state).filter(({ name }) => name.startsWith('us is restored'));
+    const databases = restored.map(({ to }) => `seq ${to.stored[0]?.[0]}, promise ${to.promised[0]}`);
+    expect(databases).toEqual([
+      ...['seq 0, promise 0', 'seq 0, promise 1', 'seq 0, promise 2'],
+      ...['seq 1, promise 1', 'seq 1, promise 2', 'seq 2, promise 1', 'seq 2, promise 2'],
+    ]);
+  });
+
+  it('forgets no vote and no decided event when it joins', () => {
+    const model = new StrongModel(protocolRules, isFullSize ? restoring : { ...restoring, writes: 1 });
+    const { counterexample, states } = explore(model, model.withFirstLeader(), statesMax);
+    expect(counterexample).toBeUndefined();
+    process.stdout.write(`explored ${states} states with a restored database\n`);
+  });
 });
 
 describe('the model finds a counterexample if', () => {
   it.each(isFullSize ? wrongRules : wrongRules.filter(({ isSlow }) => !isSlow))(
     '$name',
-    ({ rules, name, bounds = whole, reads = false }) => {
+    ({ rules, name, bounds = whole, reads = false, after = [] }) => {
       const model = new StrongModel(rules, { ...bounds, reads });
-      const { counterexample, states } = explore(model, model.withFirstLeader(), statesMax);
+      const { counterexample, states } = explore(model, model.after(after), statesMax);
       expect(counterexample, `none in ${states} states`).toBeDefined();
       if (isFullSize)
         process.stdout.write(
-          `${name}: ${counterexample?.violation}\n  ${counterexample?.trace.join('\n  ')}\n`,
+          `${name}: ${counterexample?.violation}\n  ${[...after, ...(counterexample?.trace ?? [])].join('\n  ')}\n`,
         );
     },
   );

@@ -4,8 +4,14 @@ import type { Ack } from '@atoll/core/consensus/promises.js';
 import { createTermStart, type TermStart, type Position } from '@atoll/core/consensus/strong-log.js';
 import type { StrongRules } from './strong-rules.js';
 import {
+  actorOf,
+  actors,
   all,
+  allActors,
   append,
+  databaseOf,
+  earlierDatabases,
+  mostOf,
   epochOf,
   epochsIn,
   allEvents,
@@ -18,9 +24,10 @@ import {
   regions,
   storedAt,
   takesPart,
-  type Acceptance,
+  type Actor,
   type Bounds,
-  type Loss,
+  type Entry,
+  type Restore,
   type Read,
   type Region,
   type State,
@@ -68,12 +75,21 @@ export class StrongModel {
     };
     const one: State = {
       ...start,
-      streams: [[{ kind: 'termStart', termStart }], [], []],
-      stored: all.map(() => [1, 0, 0]),
+      streams: [[{ kind: 'termStart', termStart }], [], [], []],
+      stored: all.map(() => [1, 0, 0, 0]),
       promised: [1, 1, 1],
       decided: start.decided.map((seq, epoch) => (epoch === 1 ? 1 : seq)),
     };
     return all.reduce<State>((state, region) => this.withAck(state, region), one);
+  }
+
+  /** The state after these steps of the first leader's shard. @throws RangeError if one of them is not possible */
+  after(names: readonly string[]): State {
+    return names.reduce((state, name) => {
+      const step = this.steps(state).find((one) => one.name === name);
+      if (!step) throw new RangeError(`not possible: ${name}`);
+      return step.to;
+    }, this.withFirstLeader());
   }
 
   /** All transitions that are possible in a state. */
@@ -86,56 +102,65 @@ export class StrongModel {
       this.addWrites(state, region, steps);
       this.addRestart(state, region, steps);
       if (this.rules.startsWithoutPromises) this.startWithoutPromises(state, region, steps);
-      if (this.bounds.losses && !state.loss) steps.push(this.lose(state, region));
+      if (this.bounds.restores && !state.restore) this.addRestores(state, region, steps);
     }
-    if (state.loss?.hasJoined === false) this.addJoining(state, state.loss, steps);
+    if (state.restore?.hasJoined === false) this.addJoining(state, state.restore, steps);
     this.addReads(state, steps);
     return steps;
   }
 
-  /** The earlier database may have sent its events, acks and promises. They can still arrive. */
-  private lose(state: State, region: Region): Step {
+  /**
+   * The database of a region returns to an earlier state. The events, acks and promises that it has sent can still arrive. If it
+   * was a leader, its old server still counts acks, and acknowledges writes.
+   */
+  private addRestores(state: State, region: Region, steps: Step[]): void {
     const isReading = typeof state.read === 'object' && state.read.at === region;
-    const formerEpoch = state.promised[region] ?? 0;
-    const to: State = {
-      ...state,
-      stored: replaceAt(state.stored, region, [0, 0, 0]),
-      promised: replaceAt(state.promised, region, 0),
-      candidates: replaceAt(state.candidates, region, undefined),
-      read: isReading ? 'done' : state.read,
-      loss: { at: region, formerEpoch, acceptances: all.map(() => undefined), hasJoined: false },
-    };
-    return { name: `${regions[region]} loses its database`, to };
+    const actor = this.rules.actorAfterRestore(region);
+    const hasJoined = !this.rules.joinsAfterRestore;
+    for (const { promised, stored } of earlierDatabases(state, region)) {
+      const to: State = {
+        ...state,
+        stored: replaceAt(state.stored, region, stored),
+        promised: replaceAt(state.promised, region, promised),
+        candidates: replaceAt(state.candidates, region, undefined),
+        read: isReading ? 'done' : state.read,
+        restore: {
+          at: region,
+          actor,
+          accepted: all.map(() => false),
+          required: { promised, stored },
+          hasJoined,
+        },
+      };
+      const log = all.map((one) => `${actors[one]}:${stored[one]}`).join(' ');
+      steps.push({ name: `${regions[region]} is restored to ${log} and the promise ${promised}`, to });
+    }
   }
 
-  /** The other regions accept the new database. Then it stores what they had stored, and takes part again. */
-  private addJoining(state: State, loss: Loss, steps: Step[]): void {
-    const others = all.filter((region) => region !== loss.at);
-    for (const other of others) {
-      if (loss.acceptances[other]) continue;
-      const acceptance = { promised: state.promised[other] ?? 0, stored: state.stored[other] ?? [] };
-      const acceptances = replaceAt<Acceptance | undefined>(loss.acceptances, other, acceptance);
-      const to = { ...state, loss: { ...loss, acceptances } };
-      steps.push({ name: `${regions[other]} accepts the new database of ${regions[loss.at]}`, to });
+  /** The other regions accept the restored database. Then it stores what they had stored, and takes part again. */
+  private addJoining(state: State, restore: Restore, steps: Step[]): void {
+    const { at, accepted, required } = restore;
+    const waitsFor = all.filter((region) => region !== at && !accepted[region]);
+    for (const other of waitsFor) {
+      const more = {
+        accepted: replaceAt(accepted, other, true),
+        required: mostOf(required, databaseOf(state, other)),
+      };
+      const to = { ...state, restore: { ...restore, ...more } };
+      steps.push({ name: `${regions[other]} accepts the restored database of ${regions[at]}`, to });
     }
-    const given = others.flatMap((other) => loss.acceptances[other] ?? []);
-    const promised = this.rules.promiseAfterLoss(given, others.length);
-    const stored = state.stored[loss.at] ?? [];
-    if (promised === undefined || !this.rules.hasCaughtUp(stored, given)) return;
-    // The new actor has a stream of its own. Here it continues the stream of the earlier actor, after the last event that any region stores.
-    const length = Math.max(...others.map((other) => state.stored[other]?.[loss.at] ?? 0));
+    const own = databaseOf(state, at);
+    if (!this.rules.isAccepted(waitsFor.length) || !this.rules.hasCaughtUp(own, required)) return;
     const joined: State = {
       ...state,
-      streams: replaceAt(state.streams, loss.at, (state.streams[loss.at] ?? []).slice(0, length)),
-      stored: replaceAt(state.stored, loss.at, replaceAt(stored, loss.at, length)),
-      promised: replaceAt(state.promised, loss.at, Math.max(promised, state.promised[loss.at] ?? 0)),
-      loss: { ...loss, hasJoined: true },
+      promised: replaceAt(state.promised, at, this.rules.promiseAfterRestore(own, required)),
+      restore: { ...restore, hasJoined: true },
     };
-    steps.push(this.step(`${regions[loss.at]} has joined`, joined, loss.at));
+    steps.push(this.step(`${regions[at]} has joined`, joined, at));
   }
 
   /**
-   * A region promises an epoch to a candidate. Each candidate promises its own epoch first: another region may lose its database
+   * A region promises an epoch to a candidate. Each candidate promises its own epoch first: another region may be restored
    * after it has promised, and learns the epoch from the candidate.
    */
   private addPromises(state: State, region: Region, steps: Step[]): void {
@@ -193,26 +218,32 @@ export class StrongModel {
 
   private startTerm(state: State, region: Region, counter: number, adopted: Position): Step {
     const record = recordOf(state, region);
-    const seq = (state.streams[region]?.length ?? 0) + 1;
-    const own = { epoch: epochOf(counter), leader: regions[region], seq };
+    const actor = actorOf(state, region);
+    const seq = (state.streams[actor]?.length ?? 0) + 1;
+    const own = { epoch: epochOf(counter), leader: actors[actor], seq };
     const termStart = createTermStart(record.termStarts, adopted, own);
     const isSecond = state.streams.some(
       (stream, at) =>
-        at !== region &&
+        at !== actor &&
         stream.some((entry) => entry.kind === 'termStart' && entry.termStart.epoch.counter === counter),
     );
-    const to = append(
-      {
-        ...state,
-        promised: replaceAt(state.promised, region, Math.max(counter, state.promised[region] ?? 0)),
-        candidates: replaceAt(state.candidates, region, undefined),
-      },
-      region,
-      { kind: 'termStart', termStart },
-    );
+    const started: State = {
+      ...state,
+      promised: replaceAt(state.promised, region, Math.max(counter, state.promised[region] ?? 0)),
+      candidates: replaceAt(state.candidates, region, undefined),
+    };
     const name = `${regions[region]} starts epoch ${counter} after ${adopted.epoch.counter}:${adopted.seq}`;
-    const step = this.step(name, to, region);
+    const step = this.createEvent(name, started, region, { kind: 'termStart', termStart });
     return isSecond ? { ...step, violation: `epoch ${counter} has two leaders` } : step;
+  }
+
+  /** A region numbers its events by its own database. If that lacks some of them, it uses a number again (INV-8). */
+  private createEvent(name: string, state: State, region: Region, entry: Entry): Step {
+    const actor = actorOf(state, region);
+    const seq = (state.stored[region]?.[actor] ?? 0) + 1;
+    if (seq > (state.streams[actor]?.length ?? 0))
+      return this.step(name, append(state, region, entry), region);
+    return { name, to: state, violation: `${actors[actor]}:${seq} is two events` };
   }
 
   private startWithoutPromises(state: State, region: Region, steps: Step[]): void {
@@ -228,9 +259,9 @@ export class StrongModel {
   }
 
   private addReplication(state: State, region: Region, steps: Step[]): void {
-    for (const actor of all) {
+    for (const actor of allActors) {
       const next = state.streams[actor]?.[state.stored[region]?.[actor] ?? 0];
-      const isOwn = actor === region && takesPart(state, region);
+      const isOwn = actor === actorOf(state, region) && takesPart(state, region);
       if (isOwn || next === undefined || !this.mayStore(state, region, actor)) continue;
       const rows = replaceAt(state.stored[region] ?? [], actor, (state.stored[region]?.[actor] ?? 0) + 1);
       const promised =
@@ -242,17 +273,17 @@ export class StrongModel {
         stored: replaceAt(state.stored, region, rows),
         promised: replaceAt(state.promised, region, promised),
       };
-      const step = this.step(`${regions[region]} stores ${regions[actor]}:${rows[actor]}`, one, region);
+      const step = this.step(`${regions[region]} stores ${actors[actor]}:${rows[actor]}`, one, region);
       const violation = step.violation ?? this.findDiscardedWrite(step.to, region);
       steps.push(violation === undefined ? step : { ...step, violation });
     }
   }
 
-  /** A region that has accepted a new database takes events of the earlier one only from what others store. */
-  private mayStore({ loss, stored }: State, region: Region, actor: Region): boolean {
-    if (loss?.at !== actor) return true;
-    const isAccepted = loss.acceptances[region] !== undefined;
-    if (loss.hasJoined || (region !== loss.at && !isAccepted)) return true;
+  /** The restored region, and each that has accepted it, takes events of the earlier actor only from what others store. */
+  private mayStore({ restore, stored }: State, region: Region, actor: Actor): boolean {
+    if (restore?.at !== actor || restore.actor === actor) return true;
+    const hasAccepted = region === restore.at || restore.accepted[region] === true;
+    if (!hasAccepted || this.rules.takesLateEvents) return true;
     const seq = (stored[region]?.[actor] ?? 0) + 1;
     return all.some((other) => other !== region && (stored[other]?.[actor] ?? 0) >= seq);
   }
@@ -261,24 +292,22 @@ export class StrongModel {
     if (!takesPart(state, region)) return;
     if (state.eventuals < this.bounds.eventuals) {
       const more = { ...state, eventuals: state.eventuals + 1 };
-      const to = append(more, region, { kind: 'eventual' });
-      steps.push(this.step(`${regions[region]} stores an eventual event`, to, region));
+      steps.push(
+        this.createEvent(`${regions[region]} stores an eventual event`, more, region, { kind: 'eventual' }),
+      );
     }
     const epoch = state.promised[region] ?? 0;
     if (state.writes >= this.bounds.writes || !this.serves(state, region)) return;
     const id = state.writes;
-    const to = append({ ...state, writes: id + 1 }, region, { kind: 'write', epoch, id });
-    steps.push(this.step(`${regions[region]} executes write ${id} in epoch ${epoch}`, to, region));
+    const name = `${regions[region]} executes write ${id} in epoch ${epoch}`;
+    steps.push(this.createEvent(name, { ...state, writes: id + 1 }, region, { kind: 'write', epoch, id }));
   }
 
   private serves(state: State, region: Region): boolean {
     const epoch = state.promised[region] ?? 0;
     const decided = { epoch: epochOf(epoch), seq: state.decided[epoch] ?? 0 };
-    const { loss } = state;
-    // Its term starts name the earlier actor.
-    const wasLeader = loss?.at === region && epoch <= loss.formerEpoch;
-    if (!takesPart(state, region) || wasLeader) return false;
-    return this.rules.isServing(recordOf(state, region), regions[region], decided);
+    if (!takesPart(state, region)) return false;
+    return this.rules.isServing(recordOf(state, region), actors[actorOf(state, region)], decided);
   }
 
   /** A restart keeps only what the region has stored. */
@@ -318,7 +347,7 @@ export class StrongModel {
   /** The leader of an epoch counts the acks, its own included. */
   private decide(state: State, epoch: number): Omit<Step, 'name'> | undefined {
     const termStart = termStartsOf(state, allEvents).get(formatEpoch(epochOf(epoch)));
-    if (!termStart || this.isLeaderLost(state, termStart)) return undefined;
+    if (!termStart) return undefined;
     const acks = new Map<string, Ack>();
     for (const region of all) {
       const seq = state.acks[region]?.[epoch] ?? 0;
@@ -345,11 +374,6 @@ export class StrongModel {
       to,
       violation: `the log ${log.join(' ')} is decided, but ${before.join(' ')} was decided before`,
     };
-  }
-
-  /** A leader whose database is lost counts no acks any more. */
-  private isLeaderLost({ loss }: State, { leader, epoch }: TermStart): boolean {
-    return loss !== undefined && regions[loss.at] === leader && epoch.counter <= loss.formerEpoch;
   }
 
   /** Removes candidates that cannot win any more, so that fewer states differ. */
@@ -396,7 +420,7 @@ export class StrongModel {
 
   private endRead(state: State, read: Read): Step {
     const decided = { epoch: epochOf(read.epoch), seq: state.decided[read.epoch] ?? 0 };
-    const stored = { epoch: decided.epoch, seq: state.stored[read.at]?.[read.at] ?? 0 };
+    const stored = { epoch: decided.epoch, seq: state.stored[read.at]?.[actorOf(state, read.at)] ?? 0 };
     const shown = logUpTo(state, this.rules.readPosition(decided, stored), state.stored[read.at] ?? []);
     const missing = all.find((id) => (read.mustShow & (1 << id)) !== 0 && !shown.includes(id));
     const undecided = shown.find((id) => !state.log.includes(id));
@@ -417,10 +441,10 @@ export class StrongModel {
   private findDiscardedWrite(state: State, region: Region): string | undefined {
     const { termStarts } = recordOf(state, region);
     const decided = this.rules.decidedByTermStart(termStarts, storedAt(state, region));
-    for (const actor of all) {
+    for (const actor of allActors) {
       for (const [at, entry] of (state.streams[actor] ?? []).entries()) {
         if (entry.kind !== 'write' || !state.log.includes(entry.id)) continue;
-        const event = { epoch: epochOf(entry.epoch), actor: regions[actor], seq: at + 1 };
+        const event = { epoch: epochOf(entry.epoch), actor: actors[actor], seq: at + 1 };
         if (this.rules.statusOf(termStarts, decided, event) === 'discarded')
           return `${regions[region]} discards write ${entry.id}, which is decided`;
       }

@@ -25,7 +25,7 @@ import {
   type Position,
   type StoredSeq,
 } from '@atoll/core/consensus/strong-log.js';
-import { regions, type Acceptance, type Bounds } from './strong-state.js';
+import { newActor, regions, type Actor, type Bounds, type Database, type Region } from './strong-state.js';
 
 /**
  * The rules of strong shards (PROTOCOL §8), as the service itself uses them. Each rule can be replaced by a wrong one:
@@ -54,12 +54,17 @@ export const protocolRules = {
   promiseAfterRestart: (promised: Epoch, _termStarts: TermStarts): Epoch => promised,
   /** Whether a region may become the leader when the old leader alone says so. */
   startsWithoutPromises: false,
-  /** The epoch that a region promises after it has lost its database; `undefined` while it waits for other regions. */
-  promiseAfterLoss: (given: readonly Acceptance[], others: number): number | undefined =>
-    given.length < others ? undefined : Math.max(...given.map(({ promised }) => promised)),
-  /** Whether the region stores what the others had stored. */
-  hasCaughtUp: (stored: readonly number[], given: readonly Acceptance[]): boolean =>
-    given.every((one) => one.stored.every((seq, actor) => (stored[actor] ?? 0) >= seq)),
+  /** Whether a region stops and joins when its database was restored. */
+  joinsAfterRestore: true,
+  actorAfterRestore: (_region: Region): Actor => newActor,
+  /** Whether a region that has accepted a restored database still takes events of the earlier actor from Kafka. */
+  takesLateEvents: false,
+  /** @param waitsFor the number of other regions that have not accepted the restored database */
+  isAccepted: (waitsFor: number): boolean => waitsFor === 0,
+  hasCaughtUp: (own: Database, required: Database): boolean =>
+    required.stored.every((seq, actor) => (own.stored[actor] ?? 0) >= seq),
+  promiseAfterRestore: (own: Database, required: Database): number =>
+    Math.max(own.promised, required.promised),
 };
 
 export type StrongRules = typeof protocolRules;
@@ -71,6 +76,8 @@ interface SearchOptions {
   readonly reads?: boolean;
   /** Default: one membership with three regions. */
   readonly bounds?: Bounds;
+  /** The search begins after these steps, so that it visits fewer states. */
+  readonly after?: readonly string[];
 }
 
 export interface WrongRule extends SearchOptions {
@@ -109,8 +116,16 @@ export const growing: Bounds = {
   reads: true,
 };
 
-/** One region loses its database. */
-export const losing: Bounds = { epochs: 2, writes: 2, eventuals: 0, reads: false, losses: true };
+/** The database of one region returns to an earlier state. */
+export const restoring: Bounds = { epochs: 2, writes: 2, eventuals: 0, reads: false, restores: true };
+
+const written = 'us executes write 0 in epoch 1';
+const writeIsForgotten = [written, 'eu stores us:2', 'eu is restored to us:1 eu:0 ap:0 and the promise 1'];
+const voteIsForgotten = [
+  'ap promises 2 to ap',
+  'eu promises 2 to ap',
+  'eu is restored to us:1 eu:0 ap:0 and the promise 1',
+];
 
 /** Each breaks one rule of PROTOCOL §8 or §9. */
 export const wrongRules: readonly WrongRule[] = [
@@ -239,18 +254,33 @@ export const wrongRules: readonly WrongRule[] = [
     { isSlow: true },
   ),
   wrong(
-    'a region with a new database votes before all others have accepted it',
-    { promiseAfterLoss: ([first]) => first?.promised },
-    { bounds: losing },
+    'a restored region continues without joining',
+    { joinsAfterRestore: false, actorAfterRestore: (region) => region },
+    { bounds: restoring },
   ),
   wrong(
-    'a region with a new database votes before it stores what the others had stored',
+    'a restored region joins with its earlier actor',
+    { actorAfterRestore: (region) => region },
+    { bounds: restoring },
+  ),
+  wrong(
+    'a region takes events of the earlier actor from Kafka after it has accepted a restored database',
+    { takesLateEvents: true },
+    { bounds: restoring, after: [written, 'us is restored to us:1 eu:0 ap:0 and the promise 1'] },
+  ),
+  wrong(
+    'a restored region votes before all others have accepted it',
+    { isAccepted: (waitsFor) => waitsFor <= 1 },
+    { bounds: restoring, after: writeIsForgotten },
+  ),
+  wrong(
+    'a restored region votes before it stores what the others had stored',
     { hasCaughtUp: () => true },
-    { bounds: losing },
+    { bounds: restoring, after: writeIsForgotten },
   ),
   wrong(
-    'a region with a new database does not promise the highest epoch of the others',
-    { promiseAfterLoss: (given, others) => (given.length < others ? undefined : 0) },
-    { bounds: losing },
+    'a restored region does not promise the highest epoch of the others',
+    { promiseAfterRestore: (own) => own.promised },
+    { bounds: restoring, after: voteIsForgotten },
   ),
 ];

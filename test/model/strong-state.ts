@@ -12,7 +12,13 @@ export const regions = ['us', 'eu', 'ap'] as const;
 export type Region = 0 | 1 | 2;
 export const all: readonly Region[] = [0, 1, 2];
 
-/** One event in the stream of a region. */
+/** The first actor of each region has the name and the index of its region. A restored database gets the last one. */
+export const actors = [...regions, 'new'] as const;
+export type Actor = Region | 3;
+export const allActors: readonly Actor[] = [0, 1, 2, 3];
+export const newActor: Actor = 3;
+
+/** One event in the stream of an actor. */
 export type Entry =
   | { readonly kind: 'write'; readonly epoch: number; readonly id: number }
   | { readonly kind: 'eventual' }
@@ -31,24 +37,26 @@ export interface Read {
   readonly mustShow: number;
 }
 
-/** What a region had promised and stored when it accepted the new database of another one. */
-export interface Acceptance {
+/** What a region has promised and stored at one moment. */
+export interface Database {
   readonly promised: number;
   readonly stored: readonly number[];
 }
 
-/** A region whose database was lost. It has an empty one, and joins with that (PROTOCOL §9). */
-export interface Loss {
+/** A region whose database has returned to an earlier state, and joins with that (PROTOCOL §9). */
+export interface Restore {
   readonly at: Region;
-  /** The highest epoch that it had promised before. */
-  readonly formerEpoch: number;
-  /** By region; `undefined` until it has accepted. */
-  readonly acceptances: readonly (Acceptance | undefined)[];
+  readonly actor: Actor;
+  /** By region: whether it has accepted the restored database. */
+  readonly accepted: readonly boolean[];
+  /** The most that these regions had promised and stored when they accepted it. */
+  readonly required: Database;
   readonly hasJoined: boolean;
 }
 
 /** The state of one strong shard in three regions. Lists are indexed by region, if nothing else is said. */
 export interface State {
+  /** By actor. */
   readonly streams: readonly (readonly Entry[])[];
   /** By region, then by actor: the highest sequence number that is stored. */
   readonly stored: readonly (readonly number[])[];
@@ -65,7 +73,7 @@ export interface State {
   readonly writes: number;
   readonly eventuals: number;
   readonly read: Read | 'not yet' | 'done';
-  readonly loss?: Loss;
+  readonly restore?: Restore;
 }
 
 /** Limits of what can happen in the model. */
@@ -79,11 +87,11 @@ export interface Bounds {
   readonly writes: number;
   readonly eventuals: number;
   readonly reads: boolean;
-  /** The database of one region may be lost, at any time. */
-  readonly losses?: boolean;
+  /** The database of one region may return to any earlier state, also to the empty one, at any time. */
+  readonly restores?: boolean;
 }
 
-export const allEvents = [Infinity, Infinity, Infinity];
+export const allEvents = allActors.map(() => Infinity);
 
 /** The first epoch of the second membership. */
 const laterEpochsFrom = 6;
@@ -108,8 +116,8 @@ export function membershipsIn({ first = regions, later }: Bounds): Memberships {
 export function emptyState(bounds: Bounds): State {
   const slots = Math.max(...epochsIn(bounds)) + 1;
   return {
-    streams: all.map(() => []),
-    stored: all.map(() => [0, 0, 0]),
+    streams: allActors.map(() => []),
+    stored: all.map(() => [0, 0, 0, 0]),
     promised: [0, 0, 0],
     candidates: all.map(() => undefined),
     acks: all.map(() => Array.from({ length: slots }, () => 0)),
@@ -122,19 +130,51 @@ export function emptyState(bounds: Bounds): State {
   };
 }
 
-/** Whether a region votes and confirms. One that has lost its database does not before it has joined. */
-export function takesPart({ loss }: State, region: Region): boolean {
-  return loss?.at !== region || loss.hasJoined;
+/** Whether a region votes and confirms. One whose database was restored does not before it has joined. */
+export function takesPart({ restore }: State, region: Region): boolean {
+  return restore?.at !== region || restore.hasJoined;
+}
+
+export function actorOf({ restore }: State, region: Region): Actor {
+  return restore?.at === region ? restore.actor : region;
 }
 
 export function append(state: State, region: Region, entry: Entry): State {
-  const stream = [...(state.streams[region] ?? []), entry];
-  const rows = replaceAt(state.stored[region] ?? [], region, stream.length);
+  const actor = actorOf(state, region);
+  const stream = [...(state.streams[actor] ?? []), entry];
+  const rows = replaceAt(state.stored[region] ?? [], actor, stream.length);
   return {
     ...state,
-    streams: replaceAt(state.streams, region, stream),
+    streams: replaceAt(state.streams, actor, stream),
     stored: replaceAt(state.stored, region, rows),
   };
+}
+
+export function mostOf(a: Database, b: Database): Database {
+  return {
+    promised: Math.max(a.promised, b.promised),
+    stored: a.stored.map((seq, actor) => Math.max(seq, b.stored[actor] ?? 0)),
+  };
+}
+
+export function databaseOf(state: State, region: Region): Database {
+  return { promised: state.promised[region] ?? 0, stored: state.stored[region] ?? [] };
+}
+
+/** What a region may have stored and promised before. Some of the combinations have never occurred, which only adds states. */
+export function earlierDatabases(state: State, region: Region): readonly Database[] {
+  const upTo = (last: number): readonly number[] => Array.from({ length: last + 1 }, (_, number) => number);
+  const logs = (state.stored[region] ?? []).reduce<readonly (readonly number[])[]>(
+    (rows, last) => rows.flatMap((row) => upTo(last).map((seq) => [...row, seq])),
+    [[]],
+  );
+  return logs.flatMap((stored) => {
+    const started = [...termStartsOf(state, stored).values()].map(({ epoch }) => epoch.counter);
+    // A term start that is stored also promises its epoch.
+    return upTo(state.promised[region] ?? 0)
+      .slice(Math.max(0, ...started))
+      .map((promised) => ({ promised, stored }));
+  });
 }
 
 export function replaceAt<T>(list: readonly T[], at: number, value: T): readonly T[] {
@@ -153,7 +193,7 @@ export function termStartsOf(state: State, upTo: readonly number[]): TermStarts 
   const known = cached.get(key);
   if (known) return known;
   let termStarts: TermStarts = new Map();
-  for (const actor of all) {
+  for (const actor of allActors) {
     for (const [at, entry] of (state.streams[actor] ?? []).entries())
       if (entry.kind === 'termStart' && at < (upTo[actor] ?? 0))
         termStarts = withTermStart(termStarts, entry.termStart);
@@ -170,7 +210,7 @@ export function recordOf(state: State, region: Region): ConsensusState {
 }
 
 export function storedAt(state: State, region: Region): (actor: string) => number {
-  return (actor) => state.stored[region]?.[regions.indexOf(actor as (typeof regions)[number])] ?? 0;
+  return (actor) => state.stored[region]?.[actors.indexOf(actor as (typeof actors)[number])] ?? 0;
 }
 
 /** Ids of the stored writes up to a position of the strong log, in order. */
@@ -186,7 +226,7 @@ export function logUpTo(
   while (counter > 0) {
     const termStart = termStarts.get(formatEpoch(epochOf(counter)));
     if (!termStart) break;
-    const actor = regions.findIndex((name) => name === termStart.leader);
+    const actor = actors.findIndex((name) => name === termStart.leader);
     const here: number[] = [];
     for (const entry of (state.streams[actor] ?? []).slice(0, Math.min(last, stored[actor] ?? 0)))
       if (entry.kind === 'write' && entry.epoch === counter) here.push(entry.id);
