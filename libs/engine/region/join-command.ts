@@ -8,6 +8,7 @@ import { PeerUnavailable } from '../ports/peers.js';
 import type { Hashing, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
 import type { JoinReport } from '../ports/service.js';
+import { topicOf } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { namedActors } from '../protocol/succession.js';
@@ -197,10 +198,11 @@ export class JoinCommand {
 const startEmpty =
   'start the region with an empty database, and run the command again. Keep this one: its view atoll.event_view has the events that only it has';
 
+/** The topic has the other events too. An empty database would take them from there, and fork again. */
 function forked(region: string, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `this database has other events of ${actor} than region '${region}' under the same numbers, because it was used after a restore. If they serve: ${startEmpty}`,
+    `this database has other events of ${actor} than region '${region}' under the same numbers, because it was used after a restore. If they serve: stop the region, delete the topic ${topicOf(regionOf(actor))} in its own Kafka cluster, ${startEmpty}`,
   );
 }
 
