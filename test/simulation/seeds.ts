@@ -27,6 +27,8 @@ const mustHappen: readonly (keyof SimulationCounts)[] = [
   'clockRejections',
   'leadersReturned',
   'databasesRestored',
+  'restoredInPairs',
+  'writesAfterUnnoticedRestore',
 ];
 
 /** Lower number of seeds, for runs that check whether a planted bug is caught. */

@@ -86,6 +86,10 @@ export class SimWorld {
   restarts = true;
   /** Number of databases that returned to an earlier state. */
   restored = 0;
+  /** How often two of them did at the same moment. */
+  restoredInPairs = 0;
+  /** A database that has lost events and still writes, with the shards in which it uses their numbers again. */
+  private forked: { readonly memory: MemoryDatabase; readonly shards: ReadonlySet<number> } | undefined;
   private readonly storedBefore = new Map<string, number>();
 
   constructor(
@@ -322,20 +326,38 @@ export class SimWorld {
       );
     const databases = [...regions].map((region) => this.databases.get(region) as SimDatabase);
     if (!databases.every(({ memory }) => areElsewhere(memory))) return false;
-    for (const [index, database] of databases.entries()) this.replace(database, snapshots[index]!);
+    for (const snapshot of snapshots) this.replaceDatabase(snapshot);
+    this.restored += snapshots.length;
+    if (snapshots.length > 1) this.restoredInPairs += 1;
     return true;
   }
 
-  private replace(database: SimDatabase, snapshot: MemoryDatabase): void {
-    const { region, actor } = database.memory.identity;
+  /** Returns the database of a region to an earlier state, with the same actor. */
+  restoreUnnoticed(snapshot: MemoryDatabase): void {
+    const { memory } = this.databases.get(snapshot.identity.region) as SimDatabase;
+    const shards = memory.shards.flatMap(({ lastSeq }, shard) =>
+      lastSeq > snapshot.shard(shard).lastSeq ? shard : [],
+    );
+    this.forked = { memory: snapshot, shards: new Set(shards) };
+    this.restart(snapshot);
+  }
+
+  /** Lets a region join with another database, under its next actor. */
+  replaceDatabase(next: MemoryDatabase): void {
+    const { region, actor } = (this.databases.get(next.identity.region) as SimDatabase).memory.identity;
+    const number = Number(actor.slice(region.length + 1));
+    const earlier = Array.from({ length: number }, (_, index) => `${region}~${index + 1}`);
+    this.restart(next.withActor(`${region}~${number + 1}`, earlier));
+  }
+
+  private restart(memory: MemoryDatabase): void {
+    const { region, actor } = memory.identity;
+    const database = this.databases.get(region) as SimDatabase;
     for (const [shard, table] of database.memory.shards.entries())
       for (const { actor: of, stored } of table.cursors.values())
         this.storedBefore.set(`${region} ${shard} ${of}`, Math.max(stored, this.storedIn(region, shard, of)));
-    const number = Number(actor.slice(region.length + 1));
-    const earlier = Array.from({ length: number }, (_, index) => `${region}~${index + 1}`);
-    database.memory = snapshot.withActor(`${region}~${number + 1}`, earlier);
-    this.restored += 1;
-    this.note(`restored ${region} as ${database.memory.identity.actor}`);
+    database.memory = memory;
+    this.note(`restored ${region} as ${actor}`);
     for (const process of this.processes.values()) if (process.region === region) process.crash();
   }
 
@@ -357,7 +379,9 @@ export class SimWorld {
     };
   }
 
-  private committed(memory: MemoryDatabase, parts: readonly ShardCommit[], fenced: readonly number[]): void {
+  private committed(memory: MemoryDatabase, all: readonly ShardCommit[], fenced: readonly number[]): void {
+    // The events of a fork stay unknown to the checks, which then report any other database that stores one.
+    const parts = all.filter(({ shard }) => this.forked?.memory !== memory || !this.forked.shards.has(shard));
     try {
       this.checks.check(memory, parts, fenced);
       for (const part of parts) {

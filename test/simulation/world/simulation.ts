@@ -11,6 +11,7 @@ import { GroupClients } from './group-clients.js';
 import { StrongClients } from './strong-clients.js';
 import { storedTypes, lateType, leasedType, movedType, simTypes, divergentType } from './entity-types.js';
 import { SimWorld } from './sim-world.js';
+import { restoreUnnoticed } from './unnoticed-restore.js';
 
 /** Events that occurred in a run. */
 export interface SimulationCounts {
@@ -51,6 +52,8 @@ export interface SimulationCounts {
   readonly falseClaims: number;
   readonly malformedMessages: number;
   readonly databasesRestored: number;
+  readonly restoredInPairs: number;
+  readonly writesAfterUnnoticedRestore: number;
 }
 
 export interface SimulationResult {
@@ -80,6 +83,9 @@ const forgedRecordMillis = 50;
 /** Interval at which convergence is checked. */
 const healCheckMillis = 100;
 
+/** One run in so many ends with a restore that the region does not notice. */
+const unnoticedRestoreEvery = 8;
+
 const allRegions = ['eu', 'us', 'ap', 'sa', 'af'];
 
 /**
@@ -97,13 +103,15 @@ export async function simulate(
   const strong = new StrongClients(world, random.branch('strong'));
   const groups = new GroupClients(world, random.branch('groups'));
   if (withLiar) startLying(world, random.branch('liar'));
+  const hasUnnoticedRestore = seed % unnoticedRestoreEvery === 0;
+  let writesAfterUnnoticedRestore = 0;
   let kinds = 0;
   let failure: Error | undefined;
   try {
     await world.start();
     const planned = planFaults(world, random.branch('faults'), faultsPerRun, faultSpanMillis);
     kinds = planned.size;
-    planRestore(world, random.branch('restores'), faultSpanMillis);
+    if (!hasUnnoticedRestore) planRestore(world, random.branch('restores'), faultSpanMillis);
     let done = false;
     Promise.all([
       clientsOf.run(clients, commandsPerRun),
@@ -122,11 +130,15 @@ export async function simulate(
     checkHistory(world, clientsOf.history);
     strong.check(databasesOf(world));
     groups.check(databasesOf(world));
+    if (hasUnnoticedRestore) {
+      writesAfterUnnoticedRestore = await restoreUnnoticed(world, random.branch('unnoticed'));
+      checkConverged(databasesOf(world), storedTypes);
+    }
   } catch (error) {
     failure = error instanceof Error ? error : new Error(String(error));
     world.note(`failed: ${failure.message}`);
   }
-  const counts = countsOf(world, clientsOf, { strong, groups });
+  const counts = { ...countsOf(world, clientsOf, { strong, groups }), writesAfterUnnoticedRestore };
   return {
     seed,
     regions,
@@ -238,7 +250,7 @@ function countsOf(
   world: SimWorld,
   clientsOf: EventualClients,
   { strong, groups }: { readonly strong: StrongClients; readonly groups: GroupClients },
-): SimulationCounts {
+): Omit<SimulationCounts, 'writesAfterUnnoticedRestore'> {
   const { history } = clientsOf;
   const count = (name: CounterName): number => world.telemetry.counts.get(name) ?? 0;
   const stats = [...world.databases.values()].map(({ stats: each }) => each);
@@ -279,5 +291,6 @@ function countsOf(
     falseClaims: world.liar?.counts.falseClaims ?? 0,
     malformedMessages: world.liar?.counts.malformedMessages ?? 0,
     databasesRestored: world.restored,
+    restoredInPairs: world.restoredInPairs,
   };
 }
