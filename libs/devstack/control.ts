@@ -82,7 +82,7 @@ export function findStack(portBase: number = portBaseDefault): DevStack {
       const descriptor = parseJson(readFileSync(join(directory, descriptorFile), 'utf8')) as StackDescriptor;
       if (descriptor.portBase === portBase) return attachStack(descriptor);
     } catch {
-      // It is starting or stopping, or belongs to another user.
+      // It is starting or stopping.
     }
   }
   throw new DevStackError('not_found', `no development stack runs with port base ${portBase}`);

@@ -118,12 +118,11 @@ async function firstInUse(plan: PortPlan): Promise<{ port: number; use: string }
 function lockDirectory(): string {
   const common = join(tmpdir(), 'atoll-ports');
   try {
-    mkdirSync(common, { recursive: true });
-    chmodSync(common, 0o1777);
+    // An existing one may be a link of another user, to a directory of this one.
+    const isNew = mkdirSync(common, { recursive: true }) !== undefined;
+    if (isNew) chmodSync(common, 0o1777);
     return common;
-  } catch (error) {
-    // It exists and belongs to another user, who has set its mode.
-    if ((error as NodeJS.ErrnoException).code === 'EPERM') return common;
+  } catch {
     const own = `${common}-${userInfo().uid}`;
     mkdirSync(own, { recursive: true });
     return own;

@@ -1,10 +1,11 @@
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { isStale, readLock, tryLock, unlock } from './file-lock.js';
 import { identify, type ProcessIdentity } from './processes.js';
+import { runDirectoryOfHolder } from './stack-resources.js';
 
 const dead: ProcessIdentity = { pid: 2 ** 22 + 1, startedAt: '0' };
 
@@ -93,5 +94,23 @@ describe('a lock file', () => {
     });
     const won = (await Promise.all(race)).flat();
     expect(won.sort()).toEqual([...paths].sort());
+  });
+});
+
+describe('a lock file of another user', () => {
+  beforeEach(() => {
+    const another = statSync(directory).uid + 1;
+    vi.spyOn(process, 'getuid').mockReturnValue(another);
+  });
+  afterEach(() => void vi.restoreAllMocks());
+
+  it('does not lead to a stack, whose descriptor would name a process to stop and addresses to call', () => {
+    tryLock(path, ownedBy(me()));
+    expect(runDirectoryOfHolder(path)).toBeUndefined();
+  });
+
+  it('names no run directory to clean up, which could be that of a running stack', () => {
+    tryLock(path, ownedBy(dead));
+    expect(tryLock(path, ownedBy(me()))).toEqual({ kind: 'acquired', path, nonce: readLock(path)?.nonce });
   });
 });

@@ -1,5 +1,14 @@
 import { randomUUID } from 'node:crypto';
-import { linkSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  fstatSync,
+  linkSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { isAlive, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
 
@@ -23,13 +32,30 @@ export function readLock(path: string): LockContent | undefined {
   }
 }
 
+/**
+ * The lock, if this user has written it. All users share the locks of ports, and a run directory names processes to stop and
+ * directories to remove.
+ */
+export function readOwnLock(path: string): LockContent | undefined {
+  let file: number | undefined;
+  try {
+    file = openSync(path, 'r');
+    const isOwn = fstatSync(file).uid === process.getuid?.();
+    return isOwn ? (parseJson(readFileSync(file, 'utf8')) as LockContent) : undefined;
+  } catch {
+    return undefined;
+  } finally {
+    if (file !== undefined) closeSync(file);
+  }
+}
+
 /** True if no holder runs any more. */
 export function isStale(lock: LockContent): boolean {
   return !lock.holders.some(isAlive);
 }
 
 /**
- * Tries once to take the lock at `path`. A stale lock is taken over; `after` is then its content.
+ * Tries once to take the lock at `path`. A stale lock is taken over; `after` is then its content, if it was of this user.
  *
  * A stale lock is replaced only under a second lock, `<path>.takeover`. Without it, of two processes that see the same
  * stale lock, the second could replace the new lock of the first.
@@ -62,8 +88,9 @@ function takeOver(
   if (guard.kind === 'held') return { kind: 'held', by: before };
   try {
     if (readLock(path)?.nonce !== before.nonce) return { kind: 'held' };
+    const isOwn = readOwnLock(path)?.nonce === before.nonce;
     renameSync(mine.draft, path);
-    return { kind: 'acquired', path, nonce: mine.nonce, after: before };
+    return { kind: 'acquired', path, nonce: mine.nonce, ...(isOwn && { after: before }) };
   } catch {
     return { kind: 'held', by: before }; // the file belongs to another user, and the directory is sticky
   } finally {

@@ -1,5 +1,5 @@
 import { DevStackError } from '../errors.js';
-import { isStale, readLock, tryLock, unlock } from './file-lock.js';
+import { isStale, readOwnLock, tryLock, unlock } from './file-lock.js';
 import { identify, isAlive, signal, type ProcessIdentity } from './processes.js';
 import { cleanUpStack } from './cleanup.js';
 import { emptyRecord, writeRecord, type RecordedProcess } from './stack-record.js';
@@ -99,8 +99,8 @@ export class StackResources {
   }
 }
 
-/** The run directory of the running stack that holds this lock, if any. */
+/** The run directory of the running stack of this user that holds this lock, if any. */
 export function runDirectoryOfHolder(path: string): string | undefined {
-  const lock = readLock(path);
+  const lock = readOwnLock(path);
   return lock === undefined || isStale(lock) ? undefined : lock.runDirectory;
 }
