@@ -77,6 +77,22 @@ describe('the console', () => {
     }
   });
 
+  it('lends its token only to a browser that has opened the address with the key', async () => {
+    const locked = await serveConsole({ port: 0, regions: [{ region: 'us', url: base, token }], key: 'k3y' });
+    try {
+      const types = `${locked.url}/api/regions/us/v1/types`;
+      const opened = await fetch(`${locked.url}/?key=k3y`, { redirect: 'manual' });
+      expect([opened.status, opened.headers.get('location')]).toEqual([303, '/']);
+      const [cookie = ''] = opened.headers.getSetCookie()[0]?.split(';') ?? [];
+      expect((await fetch(types, { headers: { cookie: `other=1; ${cookie}` } })).status).toBe(200);
+      expect((await fetch(types)).status).toBe(401);
+      expect((await fetch(types, { headers: { cookie: `${cookie}x` } })).status).toBe(401);
+      expect((await fetch(`${locked.url}/?key=guess`)).status).toBe(401);
+    } finally {
+      await locked.close();
+    }
+  });
+
   it('passes on the refusal of a region, and says that another one does not respond', async () => {
     const refused = await send('/api/regions/us/v1/admin/topology');
     expect(refused.status).toBe(403);

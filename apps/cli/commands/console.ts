@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { Option, type Command } from 'commander';
 import { usage } from '../terminal/exit.js';
 import { addEndpointOptions, readEndpoints, type EndpointFlags } from './endpoints.js';
@@ -24,13 +25,16 @@ export function addConsoleCommand(program: Command, invocation: Invocation): voi
       invocation.run(async (output) => {
         const { serveConsole } = await import('../console/console-server.js');
         const regions = await readEndpoints(flags);
-        const server = await serveConsole({ port: flags.port, regions }).catch(
+        const hasToken = regions.some(({ token }) => token !== undefined);
+        const key = hasToken ? randomBytes(16).toString('base64url') : undefined;
+        const server = await serveConsole({ port: flags.port, regions, key }).catch(
           (error: NodeJS.ErrnoException) => {
             if (error.code !== 'EADDRINUSE') throw error;
             throw usage(`port ${flags.port} is used by another program: choose another --port`);
           },
         );
-        output.answer({ url: server.url }, () => output.say(`${server.url}\n\nIt runs until Ctrl-C.`));
+        const url = key === undefined ? server.url : `${server.url}/?key=${key}`;
+        output.answer({ url }, () => output.say(`${url}\n\nIt runs until Ctrl-C.`));
         // A signal ends this process.
         return new Promise<number>(() => undefined);
       }),

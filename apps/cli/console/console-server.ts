@@ -10,6 +10,7 @@ import { AtollError } from '@atoll/client/errors.js';
 import { connectHttp, type HttpCall, type HttpConnection } from '@atoll/client/http-connection.js';
 import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { checkKey } from './check-key.js';
 import { findForeignOrigin } from './check-request.js';
 import type { ConsoleInfo, LinksChange, LinksState, ProcessAddresses } from './console-api.js';
 import { followRegions } from './follow-regions.js';
@@ -34,6 +35,8 @@ export interface ConsoleOptions {
   /** 0: any free port. */
   readonly port: number;
   readonly regions: readonly ConsoleRegion[];
+  /** Only browsers that have opened `/?key=…` are served. Absent: every user of this machine. */
+  readonly key?: string | undefined;
   /** Only with a development stack. */
   readonly links?: VisitorLinks;
   /** Shown as they are. Only with a development stack. */
@@ -88,7 +91,10 @@ const unreadBytesMax = 1024 * 1024;
 /** Serves the pages of the console on the loopback address, and forwards their requests to the regions. */
 export async function serveConsole(options: ConsoleOptions): Promise<ConsoleServer> {
   const requests = new ConsoleRequests(options);
-  const server = createServer((request, response) => void requests.respond(request, response));
+  const { key } = options;
+  const server = createServer((request, response) => {
+    if (key === undefined || checkKey(key, request, response)) void requests.respond(request, response);
+  });
   server.listen(options.port, '127.0.0.1');
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
