@@ -124,7 +124,7 @@ describe('the events of a region', () => {
       prev: '',
       dot: { actor: `eu~x${number}`, seq: 1 },
     }));
-    expect(cursors.size).toBe(32);
+    expect(cursors.size).toBe(16);
   });
 
   it('can name a limited number of actors in their contexts', async () => {

@@ -15,6 +15,7 @@ import type { Successions } from '../anti-entropy/successions.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { KnownMemberships } from './known-memberships.js';
 import {
+  actorsMax,
   decodeRequest,
   encodeResponse,
   encodeRefusal,
@@ -130,7 +131,8 @@ export class ConsensusRpc {
       streams,
       renewals,
       succession,
-      removed: [...removed].map(([one, actors]) => [one, [...actors]]),
+      // A faulty region can have named more databases than a response may have.
+      removed: [...removed].map(([one, actors]) => [one, [...actors].slice(0, actorsMax)]),
     };
   }
 

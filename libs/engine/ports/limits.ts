@@ -100,8 +100,8 @@ export const limitsDefault = {
    */
   publishConnections: 16,
   /**
-   * Actors of one region. It has one per incarnation of its database. A region that names more actors than all regions can have
-   * is faulty: its heartbeats and events are refused.
+   * Actors of one region that were not replaced or removed. A region that writes under more, or names more actors than all
+   * regions can have, is faulty: these heartbeats and events are refused.
    */
   actorsPerRegionMax: 16,
   /** Events in one response when a region fetches missing events from another. */

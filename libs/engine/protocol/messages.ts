@@ -73,7 +73,7 @@ const notification = variants({
 export type Notification = TypeOf<typeof notification>;
 
 /** A region gets a new actor only with a new database. */
-const actorsMax = 1_000;
+export const actorsMax = 1_000;
 const regionsMax = 100;
 const succession = object({ actor, replaces: list(actor, actorsMax), signature: text(100) });
 /** By replaced or removed actor: the number of its last event. */

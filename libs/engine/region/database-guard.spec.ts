@@ -40,6 +40,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     isServing: false,
     wasReplaced: false,
     areEventsLost: false,
+    comparisons: 0,
     isKafkaDown: false,
     stored: 0,
     records: [] as IncomingRecord[],
@@ -87,7 +88,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
       world.isServing = true;
     },
     stop: async () => void (world.isServing = false),
-    lostCommits: { isSameEvent: async () => !world.areEventsLost },
+    lostCommits: { isSameEvent: async () => ((world.comparisons += 1), !world.areEventsLost) },
     restart: () => (world.wasReplaced = true),
   });
   return { guard, clock, world };
@@ -229,6 +230,16 @@ it('after a start of the database server: stops when another region has a later 
   await guard.start();
   await clock.advance(60_000);
   expect(guard.reason).toEqual(stopped('eu~new:19:7'));
+});
+
+it('after a start of the database server: compares each shard once, whatever another region lists', async () => {
+  const streams = Array.from({ length: 1_000 }, (_, index) => ({
+    ...{ shard: index % 100, actor: identity.actor, seq: 1 + index, hash: 'h' },
+  }));
+  const { guard, clock, world } = guarded({ us: { streams } }, restartedServer);
+  await guard.start();
+  await clock.advance(1_000);
+  expect(world).toMatchObject({ isServing: true, comparisons: identity.shards });
 });
 
 it('after a start of the database server: stops when another process has noticed a loss', async () => {

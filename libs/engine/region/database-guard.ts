@@ -296,9 +296,11 @@ export class DatabaseGuard {
   private async compare(region: string, streams: DatabaseResponse['streams']): Promise<void> {
     const { identity, log, lostCommits } = this.parts;
     const cursors = await log.cursors();
-    for (const { shard, actor, seq } of streams) {
+    // Each comparison is a request, and the region waits for all of them: one per shard, whatever the response lists.
+    const own = streams.filter(({ shard, actor }) => actor === identity.actor && shard < identity.shards);
+    for (const { shard, actor, seq } of new Map(own.map((stream) => [stream.shard, stream])).values()) {
       const stored = cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0;
-      if (actor !== identity.actor || seq <= stored) continue;
+      if (seq <= stored) continue;
       if ((await lostCommits.isSameEvent(region, shard, seq)) === false)
         return this.refuse(
           `its database lacks ${formatDot({ actor, seq }, shard)}, which region '${region}' has`,

@@ -99,6 +99,13 @@ it('replaces every database that a region has accepted or removed, also those wi
   expect(world.replaces).toEqual(['eu~0', 'eu~1', 'eu~2', ...many].sort());
 });
 
+it('does not store the many databases that another region makes up', async () => {
+  const streams = Array.from({ length: 2_000 }, (_, index) => stream(`eu~a${index}`, 1));
+  const { world, apply } = commanded({ us: { streams } });
+  await expect(apply()).rejects.toThrow("region 'us' names 2000 earlier databases");
+  expect(world.replaces).toBeUndefined();
+});
+
 it('is refused while another region receives heartbeats of the earlier database', async () => {
   const receives = (count: number): Answer => ({
     renewals: signRenewals({ actor: 'eu~2', count }, signing()),

@@ -47,6 +47,8 @@ interface ComparedStream {
 const watchedMillis = 3_000;
 const requestMillisMax = 3_000;
 const checkMillisMax = 10_000;
+/** Earlier databases that one other region may name without the signature of this one. All regions store them for ever. */
+const unsignedMax = 100;
 const pauseMillis = 250;
 
 /**
@@ -158,9 +160,23 @@ export class JoinCommand {
   private async earlierActors(responses: Responses): Promise<readonly Actor[]> {
     const { identity, log } = this.parts;
     const here = [...(await log.cursors()).values()].flat().map(({ actor }) => actor);
-    const elsewhere = [...responses.values()].flatMap((response) => [...namedActors(response, this.parts)]);
-    const all = new Set([identity.actor, ...here, ...elsewhere]);
-    return [...all].filter((actor) => regionOf(actor) === identity.region).sort();
+    const elsewhere = [...responses].flatMap(([region, response]) => this.namedBy(region, response));
+    const own = here.filter((actor) => regionOf(actor) === identity.region);
+    return [...new Set([identity.actor, ...own, ...elsewhere])].sort();
+  }
+
+  /** The databases of this region that another one names. @throws OperatingError precondition_failed if they cannot be real */
+  private namedBy(region: string, response: DatabaseResponse): readonly Actor[] {
+    const { identity } = this.parts;
+    const named = [...namedActors(response, this.parts)].filter(
+      (actor) => regionOf(actor) === identity.region,
+    );
+    const signed = namedActors({ ...response, streams: [], removed: [] }, this.parts);
+    if (named.length - signed.size <= unsignedMax) return named;
+    throw new OperatingError(
+      'precondition_failed',
+      `region '${region}' names ${named.length} earlier databases of this region, so it is faulty. Repair it, or stop and remove it`,
+    );
   }
 
   /** Whether one stream continues the other. */

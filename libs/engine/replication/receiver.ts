@@ -43,6 +43,8 @@ export class Receiver {
   private readonly blocked = new Map<number, Map<Actor, number>>();
   /** By region: the actors that its events have named. */
   private readonly namedActors = new Map<string, Set<Actor>>();
+  /** By region: its actors that have created events. */
+  private readonly creators = new Map<string, Set<Actor>>();
   /** By shard. Events of databases that were replaced are not taken from Kafka any more. */
   private readonly actors = new Map<number, ShardActors>();
   /** By region: when Kafka last delivered events of it, in monotonic milliseconds. */
@@ -137,6 +139,7 @@ export class Receiver {
   acquired(state: ShardState): void {
     this.heads.set(state.shard, new Map<Actor, StoredCursor>(state.cursors));
     this.actors.set(state.shard, state.actors);
+    for (const actor of state.cursors.keys()) this.creatorsOf(actor).add(actor);
   }
 
   /** Events of databases that do not count any more are only fetched from now on, from regions that store them. */
@@ -261,6 +264,7 @@ export class Receiver {
    */
   private areActorsAccepted({ shard, dot, context, dependencies }: Event): boolean {
     const region = regionOf(dot.actor);
+    if (!this.isCreatorAccepted(shard, dot.actor)) return false;
     let named = this.namedActors.get(region);
     if (!named) this.namedActors.set(region, (named = new Set()));
     if (!this.isAccepted(named, shard, dot.actor)) return false;
@@ -268,6 +272,24 @@ export class Receiver {
     for (const vector of dependencies?.values() ?? [])
       for (const actor of vector.keys()) if (!this.isAccepted(named, shard, actor)) return false;
     return true;
+  }
+
+  /**
+   * The heartbeats and events of this region name the actors whose events it stores. Other regions refuse them if these are too
+   * many, so each region has only its share.
+   */
+  private isCreatorAccepted(shard: number, actor: Actor): boolean {
+    const creators = this.creatorsOf(actor);
+    if (creators.has(actor)) return true;
+    const ended = this.actors.get(shard)?.lastSeqs;
+    const open = [...creators].filter((one) => ended?.has(one) !== true);
+    if (open.length >= this.context.limits.actorsPerRegionMax && ended?.has(actor) !== true) return false;
+    creators.add(actor);
+    return true;
+  }
+
+  private creatorsOf(actor: Actor): Set<Actor> {
+    return getOrPut(this.creators, regionOf(actor), () => new Set<Actor>());
   }
 
   private isAccepted(named: Set<Actor>, shard: number, actor: Actor): boolean {

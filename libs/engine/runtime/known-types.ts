@@ -1,4 +1,5 @@
 import { membershipType } from '@atoll/core/consensus/records.js';
+import { withoutSchemas } from '@atoll/core/crdt/from-description.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
@@ -7,6 +8,7 @@ import { withDescription } from '@atoll/core/entity/known-types.js';
 import {
   describeType,
   joinDescriptions,
+  joinPolicies,
   type FieldDescription,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
@@ -132,7 +134,9 @@ export class KnownTypes {
       const declared = Object.entries(fields).filter(([, { isLearned }]) => isLearned !== true);
       ofRegion.set(name, new Set(declared.map(([field]) => field)));
     }
-    const added = learnable.map((one) => learnedFrom(region, one)).filter((one) => this.isNew(one));
+    const added = learnable
+      .map((one) => this.withoutLoneRevisions(learnedFrom(region, one)))
+      .filter((one) => this.isNew(one));
     if (added.length > 0) await this.storeAndUse(added);
     for (const { name } of learnable) this.update(name);
   }
@@ -162,6 +166,25 @@ export class KnownTypes {
       });
       return { ...description, fields: Object.fromEntries(fields) };
     });
+  }
+
+  /**
+   * A revision means that one region took the policy of another. So it replaces a policy that the code of this region declares only
+   * when two other regions declare the new one. Until then the field is disputed, and keeps its values.
+   */
+  private withoutLoneRevisions(learned: TypeDescription): TypeDescription {
+    const stored = new Map(Object.entries(this.stored.get(learned.name)?.fields ?? {}));
+    const fields = Object.entries(learned.fields).map(([name, field]): [string, FieldDescription] => {
+      const { revision: _revision, ...disputed } = field;
+      const own = this.declared.get(learned.name)?.fields.get(name)?.policy.description;
+      const isAlike = (policy: Json): boolean => joinPolicies(field.policy, policy) !== undefined;
+      const before = stored.get(name);
+      if (own === undefined || !before || isAlike(withoutSchemas(own)) || isAlike(before.policy))
+        return [name, field];
+      const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
+      return [name, declaring.length >= 2 ? field : disputed];
+    });
+    return { ...learned, fields: Object.fromEntries(fields) };
   }
 
   /** Whether the description has something that the stored one lacks. */
