@@ -1,4 +1,5 @@
 import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
+import { originOf } from '@atoll/core/events/mutation-id.js';
 import { AtollError } from './errors.js';
 import type { Failover } from './failover.js';
 import { digestOf } from './mutation-id.js';
@@ -54,6 +55,7 @@ export async function takeUnits<T>(
     return { ...unit, spendId: context.mutationId(spendId), returnId: context.mutationId(returnId) };
   });
   if (first === undefined) return work();
+  if (expiresSoon(first.spendId)) await requireEarlierAttempt(context.failover, first.spendId);
 
   const [earlier, taken] = await Promise.all([
     context.canBeRepeated
@@ -81,6 +83,20 @@ export async function takeUnits<T>(
   } catch (failure) {
     throw await giveBack(context, takenParts, failure);
   }
+}
+
+/** Regions refuse a mutation id 24 hours after the time in it, at the earliest. The last hour is for the steps of a request. */
+const firstAttemptAgeMillisMax = 23 * 3_600_000;
+
+function expiresSoon(mutationId: string): boolean {
+  return Date.now() - (originOf(mutationId)?.createdMillis ?? Infinity) > firstAttemptAgeMillisMax;
+}
+
+/** People choose their keys. With one that expires after the spend, the work would fail, and the units could never be given back. */
+async function requireEarlierAttempt(failover: Failover, spendId: string): Promise<void> {
+  if ((await findWrite(failover, spendId)).earlier !== undefined) return;
+  const detail = 'the idempotency key is older than 23 hours, so no units were taken; use a new key';
+  throw new AtollError('mutation_expired', detail, { retryable: false });
 }
 
 /** In an order that does not depend on that of the list, which can differ when the request is repeated. */

@@ -478,6 +478,39 @@ describe('taking units', () => {
     expect(await left(tea)).toEqual([9, 9]);
   });
 
+  const keyOfAge = (millis: number): string => {
+    const time = (Date.now() - millis).toString(16).padStart(12, '0');
+    return `us.${time.slice(0, 8)}-${time.slice(8)}${newMutationId('us').slice(16)}`;
+  };
+  const hourMillis = 3_600_000;
+
+  it('takes none with a key that would expire before they can be given back', async () => {
+    const tea = await stocked(10);
+    const session = client('us').session({ request: request(keyOfAge(24 * hourMillis - 2_000)) });
+    const changeUntilExpired = async (): Promise<never> => {
+      for (;;) await session.cart.change(tea, { field: 'coupon', op: 'set', value: 'MAY' });
+    };
+    const failure = await session
+      .take('an order', units(tea), changeUntilExpired)
+      .catch((error: unknown) => error);
+    expect(await left(tea)).toEqual([10, 10]);
+    expect(failure).toMatchObject({ code: 'mutation_expired' });
+  });
+
+  it('completes a repeated request whose key has become too old for a first attempt', async () => {
+    const tea = await stocked(10);
+    const key = keyOfAge(23 * hourMillis - 500);
+    const tooOldAtMillis = Date.now() + 500;
+    const take = () =>
+      client('us')
+        .session({ request: request(key) })
+        .take('an order', units(tea), () => Promise.resolve('done'));
+    await take();
+    await expect.poll(() => Date.now()).toBeGreaterThan(tooOldAtMillis);
+    expect(await take()).toBe('done');
+    expect(await left(tea)).toEqual([9, 9]);
+  });
+
   it('takes units from another region when its own is cut off from those that have some', async () => {
     const tea = await stocked(10);
     const take = (by: number) =>
