@@ -56,9 +56,9 @@ export async function readTypes(client: ClientBase): Promise<readonly TypeDescri
   return rows.map(({ description }) => parseJson(description) as TypeDescription);
 }
 
-/** Reads the stored descriptions, which no other process can change until the transaction ends. */
+/** Reads the stored descriptions, which no other process can change until the transaction ends. For the mode, see `lockSchema`. */
 async function lockTypes(client: ClientBase): Promise<ReadonlyMap<string, TypeDescription>> {
-  await client.query('lock table atoll.known_type in share row exclusive mode');
+  await client.query('lock table atoll.known_type in share update exclusive mode');
   return new Map((await readTypes(client)).map((type) => [type.name, type]));
 }
 

@@ -4,10 +4,11 @@ import { migrations, recordedName, type Migration } from './migrations.js';
 
 /**
  * Allows one process at a time to change the schema, until the transaction ends. Only a role that may write the table can take this
- * lock. Every role could take an advisory lock, and so keep the region from starting.
+ * lock. Every role could take an advisory lock, and so keep the region from starting. So it could with a stronger mode:
+ * `currval` gives every role a row exclusive lock on any table.
  */
 export async function lockSchema(client: ClientBase): Promise<void> {
-  await client.query('lock table atoll.migration in share row exclusive mode');
+  await client.query('lock table atoll.migration in share update exclusive mode');
 }
 
 /** SQLSTATE unique_violation, duplicate_schema and duplicate_table. */

@@ -127,3 +127,28 @@ test('a role that may read one type sees nothing of the others', async () => {
   await reader.end();
   expect(seen).toEqual(['cart 1']);
 });
+
+test('a role without any right cannot keep a region from starting, or from learning a type', async () => {
+  await open(database.url);
+  const reader = new pg.Client({ connectionString: (await database.createRole()).url });
+  await reader.connect();
+  try {
+    const tables = await reader.query<{ oid: number }>(`
+      select pg_class.oid from pg_class join pg_namespace on pg_namespace.oid = relnamespace
+      where nspname = 'atoll' and relkind = 'r'`);
+    await reader.query('begin');
+    // `currval` locks a table before it checks anything, and the lock outlasts the error.
+    for (const { oid } of tables.rows) {
+      await expect(reader.query(`savepoint attempt; select currval(${oid})`)).rejects.toThrow();
+      await reader.query('rollback to attempt');
+    }
+    await open(database.url);
+    const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4 });
+    const learned = log.learnTypes([
+      { name: 'cart', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual', fields: {} },
+    ]);
+    await expect(learned.finally(() => log.close())).resolves.toHaveLength(1);
+  } finally {
+    await reader.end();
+  }
+});
