@@ -44,6 +44,10 @@ it(
     // The page Regions shows it.
     const info = await (await fetch(`http://127.0.0.1:${port}/api/info`)).json();
     expect(info).toMatchObject({ pid });
+    // Every user of the machine can open it.
+    const password = await found(stack, /postgres:\/\/atoll:([^@]+)@/);
+    expect(JSON.stringify(info)).toMatch(/127\.0\.0\.1:\d+\/atoll/);
+    expect(JSON.stringify(info)).not.toContain(password);
 
     const stop = start(process.execPath, ['bin/atoll.js', 'dev', 'stop', '--port-base', port]);
     await stop.exited;
