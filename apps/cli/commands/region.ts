@@ -161,6 +161,10 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
     else if (flags.apply !== true) output.say(dryRunNote);
     else if (!isDone)
       output.say('The regions wait for each other. Repeat the command to see whether they have finished.');
+    else
+      output.say(
+        `Next, replace ${name}, or take it out of the settings: see the runbooks replace-region and close-region.`,
+      );
   });
   if (flags.apply !== true || isDone) return exitCodes.ok;
   return isRunning ? exitCodes.refused : exitCodes.notConverged;
@@ -173,8 +177,8 @@ interface RemovalFailure {
 
 function describeRemoval(name: string, { state }: RegionRemoval): string {
   if (state === 'running') return `receives heartbeats of ${name}`;
-  if (state === 'member') return `waits for ${name}`;
-  return state === 'removing' ? `removes ${name}` : `continues without ${name}`;
+  if (state === 'member') return `has not removed ${name}`;
+  return state === 'removing' ? `has begun to remove ${name}` : `continues without ${name}`;
 }
 
 function describeJoin(
