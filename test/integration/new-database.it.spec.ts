@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { joinRegion } from '@atoll/client/admin.js';
+import { joinRegion, readTopology } from '@atoll/client/admin.js';
 import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
 import type {} from './global-setup.js';
 import { RunningRegions } from './running-regions.js';
@@ -31,6 +31,7 @@ it('a region with an empty database stops, and after one command has its data ag
   await until(async () => (await health('us')).code === 'database_replaced');
   await expect(views('us')).rejects.toMatchObject({ code: 'database_replaced' });
   expect((await health('us')).detail).toContain('atoll region join us');
+  expect((await readTopology(at('us'))).problem).toContain('atoll region join us');
   expect(await views('eu')).toBe(1);
 
   const plan = await joinRegion(at('us'), { dryRun: true });

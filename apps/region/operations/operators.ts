@@ -40,12 +40,12 @@ const adviceFor = {
 } as const;
 
 /** Operators' view of the region: state, lag, unapplied events. */
-export function statusOperations(context: ApiContext) {
+export function statusOperations(context: ApiContext, whyNotReady: RegionService['whyNotReady']) {
   const { service, region } = context;
 
   return {
     async topology(): Promise<Result<TopologyResponse>> {
-      const [status, problem] = await Promise.all([service.status(), service.whyNotReady()]);
+      const [status, problem] = await Promise.all([service.status(), whyNotReady()]);
       const ready = { ready: problem === undefined, problem: problem?.message ?? null };
       const { actor, process, shards, owned, isolated, pending, quarantined } = status;
       const members = [...context.members];
@@ -95,7 +95,7 @@ export function statusOperations(context: ApiContext) {
     },
 
     async slo(): Promise<Result<SloResponse>> {
-      const [status, problem] = await Promise.all([service.status(), service.whyNotReady()]);
+      const [status, problem] = await Promise.all([service.status(), whyNotReady()]);
       const [lag, commits, staleness, acks] = await Promise.all([
         context.quantiles('lag_millis'),
         context.quantiles('commit_millis'),

@@ -25,7 +25,7 @@ export function createRegionApi(context: ApiContext) {
     ...writeOperations(context),
     ...conflictOperations(context),
     ...feedOperations(context),
-    ...statusOperations(context),
+    ...statusOperations(context, whyNotReady),
     ...clusterOperations(context),
     async caller({ caller }: RequestContext): Promise<Result<CallerResponse>> {
       assert(caller !== undefined, 'only authenticated requests get here');
