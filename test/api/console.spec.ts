@@ -5,6 +5,7 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { LinksState } from '@atoll/cli/console/console-api.js';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
+import type { RunningFeed } from '@atoll/engine/ports/service.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 
 const token = 'the-write-token-of-the-console';
@@ -128,6 +129,9 @@ describe('the console', () => {
     ['a page of another site', { origin: 'https://example.org' }, '/api/info'],
     ['a page on another port', { origin: 'http://127.0.0.1:1' }, '/api/info'],
     ['an image of another site', { 'sec-fetch-site': 'cross-site' }, '/api/regions/us/v1/entities/cart'],
+    ['an image with a path that only becomes /api', { 'sec-fetch-site': 'cross-site' }, '/x/../api/info'],
+    ['an image with a path that begins like a host', { 'sec-fetch-site': 'cross-site' }, '//x/api/info'],
+    ['an image of a page on another port', { 'sec-fetch-site': 'same-site' }, '/api/info'],
   ])('refuses a request of %s', async (_case, headers, path) => {
     const { status, text: answer } = await send(path, { headers });
     expect(status).toBe(403);
@@ -162,6 +166,16 @@ describe('the console', () => {
     ['/api/links', '{"isCut":1}', 400],
   ])('refuses %s %s', async (path, body, status) => {
     expect(await send(path, body === undefined ? {} : { body })).toMatchObject({ status });
+  });
+
+  it('ends its feeds in the regions when the page is closed', async () => {
+    const follow = vi.spyOn(servers.at('us').api, 'follow');
+    const page = new AbortController();
+    await fetch(`${server.url}/api/changes?entity=cart/1`, { signal: page.signal });
+    const feed = await vi.waitUntil(() => follow.mock.results[0], { timeout: apiServerStartMillisMax });
+    follow.mockRestore();
+    page.abort();
+    await expect((feed.value as RunningFeed).ended).resolves.toBeUndefined();
   });
 
   it('disconnects a page that does not read its changes', async () => {

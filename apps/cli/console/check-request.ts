@@ -7,15 +7,20 @@ const loopbackNames = new Set(['127.0.0.1', 'localhost', '[::1]']);
  *
  * A page of another site can send requests to this machine, also under a name of its own that it lets point here. The port is not
  * compared: a tunnel can lead here from another one.
+ *
+ * @param isPage other sites may link to a page, which has no data yet
  */
-export function findForeignOrigin({ headers, url = '/' }: IncomingMessage): string | undefined {
+export function findForeignOrigin(
+  { headers }: IncomingMessage,
+  { isPage }: { readonly isPage: boolean },
+): string | undefined {
   const host = headers.host ?? '';
   const name = URL.parse(`http://${host}`)?.hostname ?? '';
   if (!loopbackNames.has(name)) return 'The console answers only requests to 127.0.0.1 or localhost.';
-  const { origin } = headers;
-  const site = headers['sec-fetch-site'];
+  const { origin, 'sec-fetch-site': site } = headers;
+  // A page on another port of this machine is `same-site`.
   const isForeign =
     (origin !== undefined && origin !== `http://${host}`) ||
-    (site === 'cross-site' && url.startsWith('/api/'));
+    (!isPage && (site === 'cross-site' || site === 'same-site'));
   return isForeign ? 'The console answers no requests of other pages.' : undefined;
 }

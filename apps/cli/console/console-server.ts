@@ -48,7 +48,7 @@ export interface ConsoleServer {
   close(): Promise<void>;
 }
 
-/** `scripts/build.mjs` puts the pages there. They are built files, also when this process runs from source. */
+/** `scripts/build-pages.mjs` puts the pages there. They are built files, also when this process runs from source. */
 const pagesFolder = join(
   dirname(createRequire(import.meta.url).resolve('@atoll/cli/package.json')),
   ...['dist', 'pages'],
@@ -142,8 +142,6 @@ class ConsoleRequests {
   async respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     for (const [name, value] of Object.entries(securityHeaders)) response.setHeader(name, value);
     try {
-      const foreign = findForeignOrigin(request);
-      if (foreign !== undefined) throw new Refusal(403, 'permission_denied', foreign);
       await this.route(request, response);
     } catch (error) {
       const message = error instanceof Error ? error.message : String(error);
@@ -157,7 +155,10 @@ class ConsoleRequests {
     const { method = 'GET', url = '/' } = request;
     const { pathname, search, searchParams } = new URL(url, 'http://console');
     const [, api, name = '', region = '', ...rest] = pathname.split('/');
-    if (api !== 'api') return this.sendFile(method, pathname.slice(1), response);
+    const isPage = api !== 'api';
+    const foreign = findForeignOrigin(request, { isPage });
+    if (foreign !== undefined) throw new Refusal(403, 'permission_denied', foreign);
+    if (isPage) return this.sendFile(method, pathname.slice(1), response);
     if (name === 'regions') return this.forward(request, region, `/${rest.join('/')}${search}`, response);
     switch (`${method} ${name}`) {
       case 'GET info': {
@@ -172,7 +173,7 @@ class ConsoleRequests {
         return respondJson(response, 200, info);
       }
       case 'GET changes':
-        return this.streamChanges(searchParams.getAll('entity').map(readEntity), request, response);
+        return this.streamChanges(searchParams.getAll('entity').map(readEntityRef), response);
       case 'POST links':
         return this.changeLinks(readLinksChange(await readBody(request)), response);
       default:
@@ -216,11 +217,7 @@ class ConsoleRequests {
     }
   }
 
-  private async streamChanges(
-    entities: readonly EntityRef[],
-    request: IncomingMessage,
-    response: ServerResponse,
-  ): Promise<void> {
+  private async streamChanges(entities: readonly EntityRef[], response: ServerResponse): Promise<void> {
     const closed = new AbortController();
     response.once('close', () => closed.abort());
     response.writeHead(200, { 'content-type': 'text/event-stream; charset=utf-8' });
@@ -299,7 +296,7 @@ function readLinksChange(body: unknown): LinksChange {
 }
 
 /** `cart/42` */
-function readEntity(text: string): EntityRef {
+function readEntityRef(text: string): EntityRef {
   const cut = text.indexOf('/');
   if (cut < 1) throw new Refusal(400, 'invalid_request', 'An entity is type/id, for example cart/42.');
   return { type: text.slice(0, cut), id: text.slice(cut + 1) };

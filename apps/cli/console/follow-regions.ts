@@ -25,14 +25,12 @@ export async function followRegions(
     while (!signal.aborted) {
       try {
         const feed = await client.changes({ ...entity, after }, { signal });
-        signal.addEventListener('abort', feed.stop, { once: true });
         after ??= feed.start;
         onContact({ region, isFollowed: true });
         for await (const notice of feed) {
           after = notice.position;
           onChange({ region, notice });
         }
-        signal.removeEventListener('abort', feed.stop);
       } catch (error) {
         if (!(error instanceof AtollError)) throw error;
       }
