@@ -48,6 +48,9 @@ export const links = z
     links: z.array(
       z.strictObject({
         region: z.string(),
+        removed: z.boolean().meta({
+          description: 'True if an operator has removed the other region here, by the shards of this process',
+        }),
         lastHeartbeatMillisAgo: z.number().nullable(),
         blockedStreams: z.number().int().meta({
           description:

@@ -41,6 +41,8 @@ export async function readHealth(
 /** A problem, and the runbook that says what to do: the name of a page in docs/runbooks. */
 export interface HealthProblem {
   readonly text: string;
+  /** The reason or the advice, in the words of the region. */
+  readonly detail?: string;
   readonly runbook: string;
   /** Whether a region does not respond, or exchanges no heartbeats. */
   readonly isContact: boolean;
@@ -56,16 +58,16 @@ export const noResponseOf = (region: string): HealthProblem => ({
 export function problemsOf(topology: Topology, links: readonly LinkInfo[]): readonly HealthProblem[] {
   const { region, problem, isolated, owned, stoppedStreams } = topology;
   // A process without shards receives no heartbeats.
-  const silent = owned.length === 0 ? [] : links.filter(isSilent);
+  const silent = owned.length === 0 ? [] : links.filter((link) => isSilent(link) && !link.removed);
   return [
     ...silent.map((link) => ({
       text: `${region} receives no heartbeats from ${link.region}`,
       ...{ runbook: 'region-cut-off', isContact: true },
     })),
-    ...(problem === null ? [] : [stateOf(`${region} is not ready: ${problem}`, 'atoll-writes-failed')]),
+    ...(problem === null ? [] : [stateOf(`${region} is not ready`, 'atoll-writes-failed', problem)]),
     ...(isolated ? [stateOf(`${region} cannot reach its Kafka`, 'atoll-isolated')] : []),
     ...stoppedStreams.map(({ dot, advice }) =>
-      stateOf(`${region} stores nothing more from ${dot} on: ${advice}`, 'atoll-stream-blocked'),
+      stateOf(`${region} stores nothing more from ${dot} on`, 'atoll-stream-blocked', advice),
     ),
     ...links.flatMap((link) => incompatibilitiesOf(region, link)),
   ];
@@ -82,12 +84,14 @@ export function incompatibilitiesOf(region: string, link: LinkInfo): readonly He
   ];
 }
 
-function stateOf(text: string, runbook: string): HealthProblem {
-  return { text, runbook, isContact: false };
+function stateOf(text: string, runbook: string, detail?: string): HealthProblem {
+  return { text, runbook, isContact: false, ...(detail !== undefined && { detail }) };
 }
 
 function textsOf(problems: readonly HealthProblem[]): HealthProblems {
   const texts = (isContact: boolean): readonly string[] =>
-    problems.filter((problem) => problem.isContact === isContact).map(({ text }) => text);
+    problems
+      .filter((problem) => problem.isContact === isContact)
+      .map(({ text, detail }) => (detail === undefined ? text : `${text}: ${detail}`));
   return { contact: texts(true), state: texts(false) };
 }

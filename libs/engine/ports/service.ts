@@ -238,6 +238,8 @@ export interface BarrierState {
 
 export interface LinkStatus {
   readonly region: string;
+  /** Whether an operator has removed the other region here. False in a process without shards. */
+  readonly removed: boolean;
   readonly lastHeartbeatMillisAgo: number | null;
   /** Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. */
   readonly blockedStreams: number;

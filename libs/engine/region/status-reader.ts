@@ -97,12 +97,14 @@ export class StatusReader {
   }
 
   private link(region: string, stoppedStreams: ServiceStatus['stoppedStreams']): LinkStatus {
-    const { antiEntropy, publisher, agreement } = this.parts;
+    const { antiEntropy, publisher, agreement, workQueue } = this.parts;
+    const removals = workQueue.owned().map((shard) => workQueue.stateOf(shard)?.actors.removed.has(region));
     const { lastHeartbeatMillisAgo, behindHere, behindThere } = antiEntropy.linkProgress(region);
     const blockedStreams = stoppedStreams.filter(({ dot }) => regionOf(dot.actor) === region).length;
     this.context.telemetry.gauge('blocked_streams', blockedStreams, { from: region });
     return {
       region,
+      removed: removals.length > 0 && removals.every(Boolean),
       lastHeartbeatMillisAgo,
       blockedStreams,
       behindHere,
