@@ -85,6 +85,7 @@ it('a region that has named very many earlier databases can be removed, and the 
   const join = {
     kind: 'join',
     shard: 0,
+    lastSeqs: [],
     succession: signSuccession({ actor: 'eu~2', replaces }, signing),
   } as const;
   const ask = () => world.run(requestsOf('eu').one('us', join, { kind: 'joined', millisMax: 1_000 }));
