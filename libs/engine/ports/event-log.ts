@@ -332,7 +332,7 @@ export interface EventLog {
 
   /**
    * Takes a shard whose lease has expired by the database's clock, or that this process owns already.
-   * Increments `ownerEpoch`.
+   * Increments `ownerEpoch`. After a start of the server, all shards are held until `RegionDatabase.confirm`.
    */
   takeOver(
     shard: number,
