@@ -369,3 +369,14 @@ describe('while a configured region was never started', () => {
     expect(world.state.isConfirmed).toBe(true);
   });
 });
+
+it('stops when the only remaining region has removed it, but not because another one is silent for a moment', async () => {
+  const removed = ['eu', 'ap'].map((region) => [region, [`${region}~new`]] as const);
+  const { guard, clock, world } = guarded({ us: { removed }, ap: nothing });
+  await guard.start();
+  world.answers['ap'] = 'silent';
+  await clock.advance(30_000);
+  expect(world.isServing).toBe(true);
+  await clock.advance(60_000);
+  expect(guard.reason).toEqual(stopped('it was removed'));
+});

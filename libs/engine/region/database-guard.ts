@@ -65,6 +65,8 @@ const roundMillis = 250;
 /** Pause between two questions whether this database was replaced. */
 const watchMillis = 5_000;
 const requestMillisMax = 2_000;
+/** After this silence it is believed that a region was removed. */
+const goneMillis = 60_000;
 /** A region that has joined with another database learns it before this one serves, if another region responds in this time. */
 const firstQuestionMillisMax = 1_000;
 
@@ -88,8 +90,11 @@ export class DatabaseGuard {
   /** While the database is not confirmed: the regions that have not said yet whether they know an earlier one. */
   private unheard: Set<string> | undefined;
   private askedAllMillis = -Infinity;
-  /** Regions that continue without this database, because an operator has removed this region. */
-  private readonly removedBy = new Set<string>();
+  /** By region: its last response, and whom an operator had removed there. */
+  private readonly responded = new Map<
+    string,
+    { readonly atMillis: number; readonly removed: DatabaseResponse['removed'] }
+  >();
   private isServing = false;
   private isStopping = false;
   private readonly wake = new Signal();
@@ -179,6 +184,20 @@ export class DatabaseGuard {
   private async askAll(): Promise<void> {
     this.askedAllMillis = this.parts.clock.monotonicMillis();
     await Promise.all(this.parts.regions.map((region) => this.ask(region)));
+    await this.refuseIfRemoved();
+  }
+
+  /** One faulty region of several cannot stop this one. Regions that were removed too, and are silent, do not count. */
+  private async refuseIfRemoved(): Promise<void> {
+    const { clock, identity, regions } = this.parts;
+    const removing = [...this.responded.values()].filter(({ removed }) =>
+      removed.some(([, actors]) => actors.includes(identity.actor)),
+    );
+    const isGone = (region: string): boolean =>
+      clock.monotonicMillis() - (this.responded.get(region)?.atMillis ?? -Infinity) > goneMillis &&
+      removing.every(({ removed }) => removed.some(([one]) => one === region));
+    if (removing.length > regions.filter((region) => !isGone(region)).length / 2)
+      await this.refuse('it was removed, and the other regions continue without its database');
   }
 
   private async continueCheck(): Promise<void> {
@@ -186,6 +205,7 @@ export class DatabaseGuard {
     const check = (this.check ??= this.newCheck(await database.read()));
     check.isKafkaRead ||= await this.readKafka(check);
     await Promise.all([...check.silent].map((region) => this.ask(region, check)));
+    await this.refuseIfRemoved();
     if (this.isRefused) return;
     const renewals = Math.max(check.renewals, this.parts.renewals());
     // Read after the responses, which can only name renewals that this database has had.
@@ -262,19 +282,14 @@ export class DatabaseGuard {
 
   /** Asks a region what it knows about the databases of this one. */
   private async ask(region: string, check?: Check): Promise<void> {
-    const { identity, requests } = this.parts;
+    const { clock, identity, requests } = this.parts;
     const expected = { kind: 'database', millisMax: requestMillisMax } as const;
     try {
       const response = await requests.one(region, { kind: 'database' }, expected);
       const { streams, renewals, succession, removed } = response;
       if (succession?.replaces.includes(identity.actor) && isSignedSuccession(succession, this.parts))
         return await this.refuse('it has joined with another database in the meantime');
-      const isRemoved = removed.some(([, actors]) => actors.includes(identity.actor));
-      if (isRemoved) this.removedBy.add(region);
-      else this.removedBy.delete(region);
-      // One faulty region of several cannot stop this one.
-      if (this.removedBy.size > this.parts.regions.length / 2)
-        return await this.refuse('it was removed, and the other regions continue without its database');
+      this.responded.set(region, { atMillis: clock.monotonicMillis(), removed });
       // Only the first response of each region counts, so none can stop this one later without a signature.
       if (this.unheard?.has(region) === true) {
         for (const actor of namedActors(response, this.parts))
