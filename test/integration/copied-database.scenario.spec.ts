@@ -1,40 +1,52 @@
-import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
+import { execFile, execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import { joinRegion } from '@atoll/client/admin.js';
+import { promisify } from 'node:util';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
 import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
 import { findStack } from '@atoll/devstack/control.js';
 import type { DevStack } from '@atoll/devstack/dev-stack.js';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
-import type shop from '../../apps/demo/tour/atoll.config.js';
-import { shopUnderLoad } from '../../drills/load/shop.js';
+import { paceOf } from '@atoll/verify/workload/progress.js';
+import { atollProgram } from '../../libs/testing/atoll-program.js';
 import { freePort } from '../api/free-port.js';
+import type declaration from '../histories/declaration.js';
+import { compiledModule } from '../paths.js';
+import { isFullSize, sized } from '../scenario-size.js';
+import { execute } from './own-database.js';
+import { RecordedLoad } from './recorded-load.js';
+import { until } from './until.js';
 
-const startMillisMax = 300_000;
-const patient = { timeout: 60_000, interval: 200 };
+const millisMax = 300_000;
+const regions = sized({ short: ['us', 'eu'], full: ['us', 'eu', 'ap'] });
+/** How long the copy runs before the Postgres of eu restarts. */
+const copyRunsMillis = sized({ short: 0, full: 60_000 });
 
-let atoll: TestAtoll<typeof shop, 'us' | 'eu'>;
+let atoll: TestAtoll<typeof declaration, string>;
 let stack: DevStack;
+let load: RecordedLoad;
 /** Beside the data of the stack, which its Postgres user may enter. */
 let directory: string;
 const children: ChildProcess[] = [];
 
 beforeAll(async () => {
-  atoll = await startAtoll<typeof shop, 'us' | 'eu'>({ ...shopUnderLoad, regions: ['us', 'eu'] });
-  stack = findStack(Number(new URL(atoll.regions.us).port) - 30);
-  directory = mkdtempSync(join(dirname(dirname(stack.descriptor.logDirectory)), 'copy-'));
-}, startMillisMax);
-afterAll(async () => {
-  for (const child of children) {
-    child.kill('SIGKILL');
-    await once(child, 'exit').catch(() => undefined);
-  }
-  await atoll?.stop();
+  atoll = await startAtoll<typeof declaration, string>({
+    config: compiledModule('histories/declaration.js'),
+    regions,
+  });
+  stack = findStack(Number(new URL(atoll.regions['us']!).port) - 30);
+}, millisMax);
+afterEach(async () => {
+  await load?.stop();
+  // On SIGQUIT, Postgres ends its own children.
+  for (const child of children.splice(0).reverse())
+    if (child.kill(child.spawnfile === process.execPath ? 'SIGKILL' : 'SIGQUIT')) await once(child, 'exit');
   if (directory) rmSync(directory, { recursive: true, force: true });
-}, startMillisMax);
+}, millisMax);
+afterAll(() => atoll?.stop(), millisMax);
 
 /** The environment of the process of eu that runs now. */
 function environmentOfEu(): Readonly<Record<string, string>> {
@@ -56,11 +68,14 @@ function environOf(pid: string): readonly string[] {
 }
 
 /** Starts a Postgres on a copy of the snapshot of eu, and a process with the settings of eu that uses it. */
-async function startCopy(): Promise<RegionClient> {
+async function startCopy(): Promise<{ readonly copy: RegionClient; readonly postgresUrl: string }> {
   const run = dirname(stack.descriptor.logDirectory);
-  const snapshot = execFileSync('find', [run, '-type', 'd', '-name', '*-snapshot']).toString().trim();
+  const snapshot = execFileSync('find', [run, '-type', 'd', '-name', '*-snapshot', '-prune'])
+    .toString()
+    .trim();
+  directory = mkdtempSync(join(dirname(run), 'copy-'));
   const data = join(directory, 'postgres');
-  execFileSync('cp', ['-a', snapshot, data]);
+  await promisify(execFile)('cp', ['-a', snapshot, data]);
   execFileSync('chmod', ['a+rx', directory]);
   const { uid, gid } = statSync(data);
   const port = String(await freePort());
@@ -70,38 +85,93 @@ async function startCopy(): Promise<RegionClient> {
   const environment = environmentOfEu();
   const url = new URL(environment['ATOLL_POSTGRES_URL']!);
   url.port = port;
+  await until(() => execute(url.href, 'select').then(Boolean, () => false));
   const http = `127.0.0.1:${await freePort()}`;
   const program = new URL('../../apps/region/dist/main.js', import.meta.url).pathname;
   const own = { ATOLL_POSTGRES_URL: url.href, ATOLL_HTTP: http, ATOLL_GRPC: `127.0.0.1:${await freePort()}` };
   children.push(spawn(process.execPath, [program], { env: { ...environment, ...own }, stdio: 'ignore' }));
-  return createRegionClient({ region: 'eu', url: `http://${http}` });
+  return { copy: createRegionClient({ region: 'eu', url: `http://${http}` }), postgresUrl: url.href };
 }
 
-it(
-  'a copy of the database of eu never serves with the settings of eu, and eu continues',
-  async () => {
-    await atoll.in.eu.cart.change('1', { field: 'coupon', op: 'set', value: 'spring' });
-    await atoll.takeSnapshot('eu');
-    const copy = await startCopy();
-    // eu is idle meanwhile, so its copy lacks no event.
-    await vi.waitFor(async () => {
-      await expect(copy.read({ type: 'cart', id: '1' })).rejects.toMatchObject({ code: 'database_replaced' });
-    }, patient);
-    await expect(joinRegion(copy, { dryRun: false })).rejects.toMatchObject({
-      code: 'precondition_failed',
-      message: expect.stringContaining('is in use'),
-    });
-    await atoll.in.eu.cart.change('1', { field: 'coupon', op: 'set', value: 'summer' });
+/** Sends requests to the copy until `isOver`. @returns its last refusal @throws if it serves one of them */
+async function watchCopy(
+  copy: RegionClient,
+  isOver: (refusal: RequestRefused | NoResponse) => boolean,
+): Promise<unknown> {
+  let last: unknown;
+  const pace = paceOf(10);
+  await until(async () => {
+    await pace.take(1);
+    expect(await copy.isReady()).not.toBe(true);
+    last = await copy.read({ type: 'note', id: '1' }).catch((error: unknown) => error);
+    if (last instanceof RequestRefused || last instanceof NoResponse) return isOver(last);
+    throw new Error(`the copy has served a read: ${JSON.stringify(last)}`);
+  });
+  return last;
+}
 
-    await stack.kill('eu', 'postgres');
-    await stack.start('eu', 'postgres');
-    await vi.waitFor(async () => {
-      expect((await atoll.in.eu.cart.read('1')).value?.coupon).toBe('summer');
-    }, patient);
-    await expect(copy.read({ type: 'cart', id: '1' })).rejects.toMatchObject({ code: 'database_replaced' });
-    await atoll.in.eu.cart.change('1', { field: 'coupon', op: 'set', value: 'autumn' });
-    await atoll.converged();
-    copy.close();
+async function expectJoinIsRefused(copy: RegionClient): Promise<void> {
+  const { file, args, env } = atollProgram([
+    'region',
+    'join',
+    'eu',
+    '--apply',
+    '--endpoint',
+    `eu=${copy.url}`,
+  ]);
+  await expect(promisify(execFile)(file, args, { env })).rejects.toMatchObject({
+    stderr: expect.stringContaining('the earlier database of eu is in use'),
+  });
+}
+
+async function ownEventsIn(postgresUrl: string): Promise<number> {
+  const [row] = await execute(postgresUrl, 'select sum(last_seq)::int as events from atoll.shard_owner');
+  return (row as { readonly events: number }).events;
+}
+
+const stopped = {
+  code: 'database_replaced',
+  message: expect.stringMatching(/is a copy|its database lacks/),
+};
+
+it.each(sized({ short: ['without'], full: ['without', 'with'] }))(
+  'a copy of the database of eu never serves with the settings of eu, %s later writes in eu',
+  async (later) => {
+    const writes = later === 'with';
+    // As a leader, eu would create events for the clients of other regions.
+    await atoll.handOver('us');
+    await atoll.in['eu']!.tally.change(later, { field: 'count', op: 'increment', by: 1 });
+    load = await RecordedLoad.open(later);
+    for (const region of regions) {
+      const client = createRegionClient({ region, url: atoll.regions[region]! });
+      load.addClients(client, { writes: region !== 'eu' || writes });
+    }
+    await load.untilAllSucceed();
+
+    await atoll.takeSnapshot('eu');
+    const { copy, postgresUrl } = await startCopy();
+    const restartAtMillis = performance.now() + copyRunsMillis;
+    expect(await watchCopy(copy, ({ code }) => code === stopped.code)).toMatchObject(stopped);
+    let isRestarted = false;
+    const restart = async (): Promise<void> => {
+      await expectJoinIsRefused(copy);
+      await until(() => performance.now() >= restartAtMillis);
+      const lacking = (await ownEventsIn(stack.region('eu').postgresUrl)) - (await ownEventsIn(postgresUrl));
+      expect(lacking > 0, `the copy lacks ${lacking} events of eu`).toBe(writes);
+      expect(load.failures.filter(({ region }) => region === 'eu')).toEqual([]);
+
+      await stack.kill('eu', 'postgres');
+      await stack.start('eu', 'postgres');
+      await load.untilAllSucceed();
+      if (isFullSize) await expectJoinIsRefused(copy);
+    };
+    const [refusal] = await Promise.all([
+      watchCopy(copy, () => isRestarted),
+      restart().finally(() => (isRestarted = true)),
+    ]);
+    expect(refusal).toMatchObject(stopped);
+    await atoll.in['eu']!.tally.change(later, { field: 'count', op: 'increment', by: 1 });
+    await load.stopAndCheck();
   },
-  startMillisMax,
+  millisMax,
 );

@@ -1,10 +1,13 @@
-import { execFileSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 import pg from 'pg';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
+
+const run = promisify(execFile);
 
 /** A new database on the shared Postgres server of a region. */
 export class OwnDatabase {
@@ -28,11 +31,11 @@ export class OwnDatabase {
   async copyFrom(url: string): Promise<void> {
     const { postgres } = await providePrograms(['postgres']);
     const program = (name: string): string => join(dirname(postgres.path), name);
-    const dump = execFileSync(program('pg_dump'), ['--no-owner', url], { maxBuffer: 2 ** 30 });
-    execFileSync(program('psql'), ['--quiet', '--set=ON_ERROR_STOP=1', this.url], {
-      input: dump,
-      stdio: ['pipe', 'ignore', 'inherit'],
-    });
+    // Not synchronous: the region that uses the other database may run in this process.
+    const dump = await run(program('pg_dump'), ['--no-owner', url], { maxBuffer: 2 ** 30 });
+    const restore = run(program('psql'), ['--quiet', '--set=ON_ERROR_STOP=1', this.url]);
+    restore.child.stdin?.end(dump.stdout);
+    await restore;
   }
 
   async drop(): Promise<void> {

@@ -9,7 +9,7 @@ import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { readSettings } from '@atoll/region/config/read-settings.js';
 import { startRegion, type RunningRegion } from '@atoll/region/start-region.js';
 import { freePort } from '../api/free-port.js';
-import { OwnDatabase } from './own-database.js';
+import { execute, OwnDatabase } from './own-database.js';
 import { until } from './until.js';
 
 const declaration = new URL('../api/declaration.ts', import.meta.url).pathname;
@@ -74,6 +74,10 @@ export class RunningRegions {
       }
     }
     this.options.get(region)!.copyOf = copyOf;
+    // A region refuses a copy whose leases have not expired.
+    const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
+    if (copyOf !== undefined)
+      await until(async () => (await execute(this.databaseUrl(region), leases)).length === 0);
     await this.start(region);
   }
 

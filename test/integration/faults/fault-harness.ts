@@ -216,7 +216,7 @@ function nameOf(region: string, index: number): string {
 }
 
 /** Sums all series of a metric in the Prometheus text format. */
-function sumOf(text: string, name: string): number {
+export function sumOf(text: string, name: string): number {
   return text
     .split('\n')
     .filter((line) => line.startsWith(`${name}{`) || line.startsWith(`${name} `))

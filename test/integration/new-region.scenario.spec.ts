@@ -1,0 +1,123 @@
+import { afterAll, afterEach, beforeAll, expect, inject, it } from 'vitest';
+import { RequestRefused } from '@atoll/client/errors.js';
+import { newMutationId } from '@atoll/client/mutation-id.js';
+import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { startStack, type OwnedDevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
+import { isFullSize, sized } from '../scenario-size.js';
+import type {} from './global-setup.js';
+import { execute } from './own-database.js';
+import { metricOf, RecordedLoad } from './recorded-load.js';
+import { RunningRegions } from './running-regions.js';
+
+const environment = { ATOLL_CONFIG: new URL('../histories/declaration.ts', import.meta.url).pathname };
+const three = ['us', 'eu', 'ap'];
+const fourth = 'sa';
+const millisMax = 300_000;
+/** The most that one request writes. */
+const pageSize = 500;
+/** The last entities of each page are read: a region that served too early would lack these. */
+const idsPerRead = 25;
+/** Ids of the entities that exist before a region is added. */
+const pages = Array.from({ length: sized({ short: 2, full: 20 }) }, (_, page) =>
+  Array.from({ length: pageSize }, (_, index) => `${page * pageSize + index}`),
+);
+
+let ownStack: OwnedDevStack | undefined;
+let stack: StackDescriptor;
+let suite: RunningRegions;
+let load: RecordedLoad;
+
+// The shared stack has three regions. The full size uses their servers, and starts those of a fourth.
+beforeAll(async () => {
+  const shared = inject('devStack');
+  const external = Object.fromEntries(shared.regions.map((servers) => [servers.region, servers]));
+  if (isFullSize)
+    ownStack = await startStack({ regions: [...three, fourth], portBase: 0, latency: 'none', external });
+  stack = ownStack?.descriptor ?? shared;
+}, millisMax);
+afterEach(async () => {
+  await load?.stop();
+  await suite?.stop();
+}, millisMax);
+afterAll(() => ownStack?.stop());
+
+const clientOf = (region: string): RegionClient => createRegionClient({ region, url: suite.at(region).http });
+
+/** Starts a new system, creates entities in all of its regions, and starts their clients. */
+async function startUnderLoad(regions: readonly string[], later: readonly string[] = []): Promise<void> {
+  suite = await RunningRegions.start(stack, [...regions, ...later], environment, later);
+  const operations = [{ field: 'count', op: 'increment', by: 1 }];
+  for (const [index, ids] of pages.entries()) {
+    const region = regions[index % regions.length]!;
+    const changes = ids.map((id) => ({ type: 'tally', id, operations, mutationId: newMutationId(region) }));
+    await clientOf(region).batch(changes, { acks: '1' });
+  }
+  load = await RecordedLoad.open('load');
+  for (const region of regions) load.addClients(clientOf(region));
+  await load.untilAllSucceed();
+}
+
+/** Adds a region, and reads the existing entities in it from its first moment: it refuses until it has all of them. */
+async function join(region: string, copyOf?: string): Promise<void> {
+  await suite.add(region, copyOf);
+  const client = clientOf(region);
+  let refused = 0;
+  const untilAnswered = async <T>(read: () => Promise<T>): Promise<T> => {
+    for (;;) {
+      try {
+        return await read();
+      } catch (error) {
+        if (!(error instanceof RequestRefused) || !error.retryable) throw error;
+        refused += 1;
+      }
+    }
+  };
+  // One entity and many entities are read by different code.
+  const readPage = async (page: readonly string[]) => {
+    const ids = page.slice(-idsPerRead);
+    const [one, { entities }] = await Promise.all([
+      untilAnswered(() => client.read({ type: 'tally', id: ids.at(-1)! })),
+      untilAnswered(() => client.readMany('tally', ids)),
+    ]);
+    return [one, ...entities].filter(({ value }) => value === null).map(({ id }) => id);
+  };
+  for (const ids of pages.toReversed()) expect(await readPage(ids), `not found in ${region}`).toEqual([]);
+  expect(refused, 'reads before it served').toBeGreaterThan(0);
+  load.addClients(client);
+  await load.untilAllSucceed();
+}
+
+it(
+  'a new system serves while one of three regions was never started, and further regions join under load',
+  async () => {
+    await startUnderLoad(['us', 'eu'], ['ap']);
+    await join('ap');
+    if (isFullSize) await join(fourth);
+    await load.stopAndCheck();
+  },
+  millisMax,
+);
+
+it(
+  'a region that starts with a copy of the database of us fetches only what the copy lacks',
+  async () => {
+    const [regions, added] = sized({ short: [['us', 'eu'], 'ap'] as const, full: [three, fourth] as const });
+    await startUnderLoad(regions);
+    const begun = new Date().toISOString();
+    await join(added, 'us');
+
+    const [{ copied, lacked }] = (await execute(
+      suite.databaseUrl(added),
+      `select count(*) filter (where stored_at < '${begun}')::int as copied,
+         count(*) filter (where stored_at >= '${begun}')::int as lacked from atoll.event`,
+    )) as [{ readonly copied: number; readonly lacked: number }];
+    const fetched = await metricOf(clientOf(added), 'events_fetched_total');
+    expect(copied).toBeGreaterThanOrEqual(pages.length * pageSize);
+    expect(lacked).toBeGreaterThan(0);
+    // Each other region may send an event that is missing.
+    expect(fetched).toBeLessThanOrEqual(lacked * regions.length);
+    expect(fetched).toBeLessThan(copied);
+    await load.stopAndCheck();
+  },
+  millisMax,
+);
