@@ -28,8 +28,9 @@ function text(lengthMax: number) {
     .string()
     .max(lengthMax)
     .check(({ value, issues }) => {
+      if (value.length <= lengthMax) return;
       const passesMax = value.length <= 2 * lengthMax && [...value].length <= lengthMax;
-      if (value.length <= lengthMax || !passesMax) return;
+      if (!passesMax) return;
       issues.push({ code: 'too_big', origin: 'string', maximum: lengthMax, inclusive: true, input: value });
     });
 }

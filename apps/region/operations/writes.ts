@@ -337,8 +337,11 @@ function changedEntities(
   });
 }
 
-function omitUndefined<T extends object>(values: T): { [K in keyof T]?: Exclude<T[K], undefined> } {
-  return Object.fromEntries(Object.entries(values).filter(([, value]) => value !== undefined)) as never;
+/** A loop, because this runs twice for each write, and `Object.fromEntries` takes several times as long. */
+function omitUndefined<T extends object>(values: T): Partial<T> {
+  const defined: Partial<T> = {};
+  for (const key in values) if (values[key] !== undefined) defined[key] = values[key];
+  return defined;
 }
 
 function assertRegisters({ types }: ApiContext, type: string, names: readonly string[]): void {

@@ -6,7 +6,7 @@ import { validate } from '../../operations/validation.js';
 import { contextOf, type ApiRequest } from './request.js';
 import { rulesOf } from './route-rules.js';
 
-/** Timers of the same duration share a list in Node, which makes them cheap. */
+/** Timers of the same duration share a list in Node, which makes them cheap. With `unref`, Node also keeps the empty list. */
 const timeoutStepMillis = 100;
 
 /**
@@ -26,5 +26,5 @@ export function startOperation(request: ApiRequest, expire: (error: OperatingErr
     () =>
       expire(new OperatingError('deadline_exceeded', 'The response was not ready within the maximum wait.')),
     Math.ceil(millis / timeoutStepMillis) * timeoutStepMillis,
-  );
+  ).unref();
 }
