@@ -35,18 +35,24 @@ interface Call {
   readonly method?: 'GET' | 'POST' | 'DELETE';
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: object;
+  readonly signal?: AbortSignal | undefined;
 }
 
-async function send(path: string, { method = 'GET', headers = {}, body }: Call = {}): Promise<Response> {
+async function send(
+  path: string,
+  { method = 'GET', headers = {}, body, signal }: Call = {},
+): Promise<Response> {
   const json = { 'content-type': 'application/json', ...headers };
   const request =
     body === undefined ? { method, headers } : { method, headers: json, body: JSON.stringify(body) };
-  const response = await fetch(`/api/${path}`, request).catch((error: unknown) => {
-    throw new RequestFailed(
-      'unavailable',
-      `The program that serves this page does not respond: ${String(error)}`,
-    );
-  });
+  const response = await fetch(`/api/${path}`, { ...request, signal: signal ?? null }).catch(
+    (error: unknown) => {
+      throw new RequestFailed(
+        'unavailable',
+        `The program that serves this page does not respond: ${String(error)}`,
+      );
+    },
+  );
   if (response.ok) return response;
   const { code = 'unavailable', detail = `status ${response.status}` } =
     await read<Partial<Problem>>(response);
@@ -54,7 +60,15 @@ async function send(path: string, { method = 'GET', headers = {}, body }: Call =
 }
 
 async function read<Body>(response: Response): Promise<Body> {
-  return parseJson(await response.text()) as Body;
+  try {
+    return parseJson(await response.text()) as Body;
+  } catch {
+    // For example the error page of a load balancer.
+    throw new RequestFailed(
+      'unavailable',
+      `The response has status ${response.status}, and is not from Atoll.`,
+    );
+  }
 }
 
 export async function readInfo(): Promise<ConsoleInfo> {
@@ -62,28 +76,35 @@ export async function readInfo(): Promise<ConsoleInfo> {
 }
 
 /** Any other answer of a region, from its path below `/v1/`. */
-export async function readOf<Body>(region: string, path: string): Promise<Body> {
-  return read(await send(`regions/${region}/v1/${path}`));
+export async function readOf<Body>(region: string, path: string, signal?: AbortSignal): Promise<Body> {
+  return read(await send(`regions/${region}/v1/${path}`, { signal }));
 }
 
 /** The operators' API of a region. */
 export function adminOf(region: string): AdminClient {
-  const pathOf = (path: string): string => `regions/${region}${path}`;
   return {
     region,
-    get: async <Body>(path: string) => read<Body>(await send(pathOf(path))),
+    get: async <Body>(path: string) => read<Body>(await send(`regions/${region}${path}`)),
     post: async <Body>(path: string, body: object) =>
-      read<Body>(await send(pathOf(path), { method: 'POST', body })),
+      read<Body>(await send(`regions/${region}${path}`, { method: 'POST', body })),
   };
 }
 
-/** What every region answers alike, from the first that responds. @throws RequestFailed if none does */
-export async function readAnywhere<Body>(regions: readonly string[], path: string): Promise<Body> {
+/** The answer of the first region that has one. @throws RequestFailed if none does */
+export async function readAnywhere<Body>(
+  regions: readonly string[],
+  path: string,
+): Promise<Body & { readonly source: string }> {
+  const others = new AbortController();
   try {
-    return await Promise.any(regions.map((region) => readOf<Body>(region, path)));
+    return await Promise.any(
+      regions.map(async (source) => ({ ...(await readOf<Body>(source, path, others.signal)), source })),
+    );
   } catch (error) {
-    const [first] = error instanceof AggregateError ? (error.errors as readonly unknown[]) : [error];
-    throw first;
+    throw (error as AggregateError).errors[0];
+  } finally {
+    // A silent region would hold one of the six connections of the browser.
+    others.abort();
   }
 }
 
@@ -140,15 +161,15 @@ export async function resolveConflict(region: string, id: string, change: Change
   return read(await send(path, { method: 'POST', headers: writeHeaders(region), body: change }));
 }
 
-/** Entities of a type in the order of their ids, from the first id after `after` on. */
-export async function listEntities(
-  region: string,
+/** Entities of a type in the order of their ids, from the first id after `after` on, as the first region that answers has them. */
+export function listEntities(
+  regions: readonly string[],
   type: string,
   after: string,
   limit: number,
-): Promise<EntityPage> {
+): Promise<EntityPage & { readonly source: string }> {
   const page = new URLSearchParams({ limit: String(limit), ...(after !== '' && { after }) });
-  return read(await send(`regions/${region}/v1/entities/${encodeURIComponent(type)}?${page.toString()}`));
+  return readAnywhere<EntityPage>(regions, `entities/${encodeURIComponent(type)}?${page.toString()}`);
 }
 
 /** Time that a person waits for a write that needs other regions. */
@@ -191,7 +212,11 @@ export interface ChangesListener {
 }
 
 /** Follows entities in every region, until the returned function is called. The browser reconnects by itself. */
-export function followChanges(entities: readonly EntityRef[], listener: ChangesListener): () => void {
+export function followChanges(
+  regions: readonly string[],
+  entities: readonly EntityRef[],
+  listener: ChangesListener,
+): () => void {
   const query = new URLSearchParams(entities.map(({ type, id }) => ['entity', `${type}/${id}`]));
   const source = new EventSource(`/api/changes?${query.toString()}`);
   const on = <Data>(event: string, handle: (data: Data) => void): void =>
@@ -199,6 +224,9 @@ export function followChanges(entities: readonly EntityRef[], listener: ChangesL
   on('region', listener.onContact);
   on('change', listener.onChange);
   on('links', listener.onLinks);
+  source.addEventListener('error', () => {
+    for (const region of regions) listener.onContact({ region, isFollowed: false });
+  });
   return () => source.close();
 }
 

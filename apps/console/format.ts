@@ -1,6 +1,23 @@
-/** Numbers and durations for people. */
+/** Numbers, durations and texts for people. */
+
+/** A shorter wait needs no explanation. */
+export const noticeableMillis = 300;
+
+const list = new Intl.ListFormat('en-GB');
+
+/** `us, eu and ap` */
+export const formatList = (names: Iterable<string>): string => list.format(names);
+
+const lengthMax = 120;
+
+/** The beginning of a text that is too long for a line. */
+export const shorten = (text: string): string =>
+  text.length <= lengthMax ? text : `${text.slice(0, lengthMax).toWellFormed()}…`;
 
 export const formatCount = (count: number): string => count.toLocaleString('en').replaceAll(',', '\u202f');
+
+export const formatEntities = (count: number): string =>
+  count === 1 ? '1 entity' : `${formatCount(count)} entities`;
 
 export function formatAge(millis: number): string {
   if (millis < 1_000) return `${Math.max(0, Math.round(millis))} ms`;

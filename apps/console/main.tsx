@@ -9,7 +9,7 @@ import { keepLinks, readAnywhere, readInfo } from './console-client.js';
 import { EntitiesPage } from './entities/entities-page.js';
 import { formatCount } from './format.js';
 import { KeysDialog } from './keys-dialog.js';
-import { Link, path } from './navigation.js';
+import { Link, path, segmentsOf } from './navigation.js';
 import { PlayPage } from './play/play-page.js';
 import { RegionsPage } from './regions/regions-page.js';
 
@@ -41,10 +41,13 @@ function Console() {
   const counts = useMemo(() => regions && new ConflictCounts(regions), [regions]);
   useEffect(() => () => counts?.close(), [counts]);
   const isDevelopment = known.value?.isDevelopment === true;
-  const [, named = '', part = '', id = ''] = path.value.split('/').map(decodeURIComponent);
+  const [, named = '', part = '', id = ''] = segmentsOf(path.value);
   // Play writes to the regions as soon as it opens. Deployed regions must not have it, whatever the address says.
   const first = isDevelopment ? 'play' : 'regions';
   const page = ['entities', 'regions', 'conflicts'].includes(named) ? named : first;
+  useEffect(() => {
+    document.title = `${page.charAt(0).toUpperCase()}${page.slice(1)} – Atoll`;
+  }, [page]);
   const followsChanges = page === 'play' || (page === 'entities' && id !== '');
   useEffect(
     () => (isDevelopment && !followsChanges ? keepLinks() : undefined),
@@ -78,7 +81,9 @@ function Console() {
       </header>
       {problem.value !== undefined && (
         <main class="narrow">
+          <h1>The console cannot read the regions</h1>
           <p role="alert">{problem.value}</p>
+          <p class="note">It takes their addresses from ATOLL_ENDPOINTS, and its token from ATOLL_TOKEN.</p>
         </main>
       )}
       {known.value !== undefined && counts !== undefined && (

@@ -5,6 +5,17 @@ import type { ComponentChildren } from 'preact';
 export const path = signal(location.pathname);
 addEventListener('popstate', () => (path.value = location.pathname));
 
+/** The decoded parts of a path. A typed address can have a `%` that encodes nothing. */
+export function segmentsOf(encoded: string): readonly string[] {
+  return encoded.split('/').map((segment) => {
+    try {
+      return decodeURIComponent(segment);
+    } catch {
+      return segment;
+    }
+  });
+}
+
 /** Shows another page, with an address of its own. */
 export function go(to: string): void {
   history.pushState(null, '', to);

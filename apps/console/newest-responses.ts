@@ -5,14 +5,17 @@
  */
 export class NewestResponses {
   private sent = 0;
-  private accepted = 0;
+  private readonly accepted = new Map<string, number>();
 
-  /** @returns a function that says, when the response has arrived, whether it is newer than all accepted ones */
-  request(): () => boolean {
+  /**
+   * @param subject responses about different subjects do not replace each other
+   * @returns a function that says, when the response has arrived, whether it is newer than all accepted ones
+   */
+  request(subject = ''): () => boolean {
     const number = (this.sent += 1);
     return () => {
-      if (number < this.accepted) return false;
-      this.accepted = number;
+      if (number < (this.accepted.get(subject) ?? 0)) return false;
+      this.accepted.set(subject, number);
       return true;
     };
   }

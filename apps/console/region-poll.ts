@@ -1,4 +1,4 @@
-import { batch, signal } from '@preact/signals';
+import { batch, computed, signal } from '@preact/signals';
 import { RequestFailed } from './console-client.js';
 
 /** A region that does not answer. */
@@ -15,8 +15,12 @@ export class RegionPoll<Answer> {
   /** The last answer of each region. It stays while the region does not answer. */
   readonly answers = signal<ReadonlyMap<string, Answer>>(new Map());
   readonly failures = signal<ReadonlyMap<string, RegionFailure>>(new Map());
+  /** Regions whose first request has not ended. */
+  readonly awaited = computed(() =>
+    this.regions.filter((region) => !this.answers.value.has(region) && !this.failures.value.has(region)),
+  );
   /** The time of the last answer or failure. */
-  readonly atMillis = signal(0);
+  readonly atMillis = signal(Date.now());
   private readonly timers = new Map<string, ReturnType<typeof setTimeout>>();
   private isClosed = false;
 

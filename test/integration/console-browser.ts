@@ -47,6 +47,21 @@ export function tooWide(page: Page): Promise<readonly string[]> {
     );
 }
 
+/** The visible controls that Tab does not reach. */
+export async function notReachedByTab(page: Page): Promise<readonly string[]> {
+  const controls = page.locator(':is(a, button, input, select, summary):visible:not(:disabled)');
+  const focused = page.locator(':focus');
+  // Also areas that scroll take the focus, and the browser does after the last control.
+  const presses = (await controls.count()) + (await page.locator('.scrolls').count()) + 1;
+  for (let left = presses; left > 0; left -= 1) {
+    await page.keyboard.press('Tab');
+    await focused.evaluateAll((all) => all.forEach((one) => one.setAttribute('data-reached', '')));
+  }
+  return controls.evaluateAll((all) =>
+    all.filter((one) => !one.hasAttribute('data-reached')).map((one) => one.outerHTML),
+  );
+}
+
 /** Violations of the rules for accessible pages, in light and dark. */
 export async function violations(page: Page): Promise<readonly string[]> {
   const axe = await readFile(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');

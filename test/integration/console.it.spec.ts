@@ -1,13 +1,21 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import pg from 'pg';
 import type { Page } from 'playwright-core';
-import { afterAll, beforeAll, beforeEach, describe, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, onTestFinished } from 'vitest';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
 import type { JsonObject } from '@atoll/api/types.js';
+import { joinRegion, removeRegion } from '@atoll/client/admin.js';
+import { createRegionClient } from '@atoll/client/region-client.js';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';
 import { build } from '../build.js';
-import { ConsoleBrowser, tooWide, violations } from './console-browser.js';
+import { repositoryRoot } from '../paths.js';
+import { ConsoleBrowser, notReachedByTab, tooWide, violations } from './console-browser.js';
 import { RunningRegions } from './running-regions.js';
 
 const names = ['us', 'eu', 'ap'];
@@ -69,6 +77,22 @@ async function valuesOf(type: string): Promise<readonly (JsonObject | undefined)
   );
 }
 
+/** The address of a server that is not a region, until the end of the test. */
+async function serveOther(respond: RequestListener): Promise<string> {
+  const other = createServer(respond).listen(0, '127.0.0.1');
+  await once(other, 'listening');
+  onTestFinished(() => void other.close().closeAllConnections());
+  return `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
+}
+
+/** A console for deployed regions, until the end of the test. @param instead other addresses for some regions */
+async function serveDeployed(instead: Readonly<Record<string, string>> = {}): Promise<ConsoleServer> {
+  const addresses = names.map((region) => ({ region, url: instead[region] ?? regions.at(region).http }));
+  const deployed = await serveConsole({ port: 0, regions: addresses });
+  onTestFinished(() => deployed.close());
+  return deployed;
+}
+
 /** The situation, without the list of the others and the notes below it. */
 async function takePicture(path: string): Promise<void> {
   await page.emulateMedia({ colorScheme: 'light' });
@@ -82,7 +106,7 @@ async function takePicture(path: string): Promise<void> {
   await page.screenshot({ path, clip, fullPage: true });
 }
 
-/** With `ATOLL_PICTURE=docs/play.png`, the first test also takes the picture of the README. */
+/** With `npm run picture`, the first test also takes the picture of the README. */
 describe('Play', () => {
   it('merges the carts of three regions, and shows what each region answers', async () => {
     await page.goto(server.url);
@@ -125,6 +149,7 @@ describe('Play', () => {
     expect(await Promise.all(names.map(shownIn))).toEqual(
       ['0 left', '1 left', '1 left'].map((text) => ({ 'Tin of tea': text })),
     );
+    expect(await violations(page)).toEqual([]);
     await choose('Connect all');
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
     expect(await valuesOf('stock')).toMatchObject(names.map(() => ({ units: { value: 0 } })));
@@ -141,7 +166,7 @@ describe('Play', () => {
       if (await buy.isEnabled()) await buy.click();
       return (await page.getByText('0 left').count()) > 0;
     };
-    while (!(await isSold())) await page.waitForTimeout(500);
+    await expect.poll(isSold, { interval: 500 }).toBe(true);
     await page.getByText('Sold once.').waitFor();
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
     for (const region of names) expect(await shownIn(region)).toEqual({ 'Tin of tea': '0 left' });
@@ -227,6 +252,9 @@ describe('Play', () => {
     await choose('Connect all');
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
     expect(await valuesOf('article')).toMatchObject(names.map(() => ({ tags: ['blue', 'green', 'red'] })));
+    for (const region of names)
+      expect(await shownIn(region)).toEqual({ tags: 'blue, green, red', hidden: '–' });
+    expect(await notReachedByTab(page)).toEqual([]);
     expect(await violations(page)).toEqual([]);
     expect(browser.errors).toEqual([]);
   });
@@ -288,11 +316,12 @@ describe('Entities', () => {
     expect(await violations(page)).toEqual([]);
 
     await links.change({ isCut: false });
-    await page.getByText('It is equal in us and eu and ap.').waitFor();
+    await page.getByText('It is equal in us, eu and ap.').waitFor();
     const tea = page.getByRole('row', { name: 'tea 3 3 3' });
     await tea.waitFor();
     // The removal had not seen what us added.
     await page.getByRole('row', { name: /lines .*eu tea removed lost.*us tea \+3/ }).waitFor();
+    expect(await notReachedByTab(page)).toEqual([]);
     expect(await violations(page)).toEqual([]);
     expect(browser.errors).toEqual([]);
   });
@@ -316,6 +345,48 @@ describe('Entities', () => {
     expect(await violations(page)).toEqual([]);
     await page.getByRole('link', { name: 'ada-2' }).click();
     await page.getByRole('row', { name: /^city Rome/ }).waitFor();
+  });
+
+  it('shows odd ids, markup and long values as text, within a phone', async () => {
+    const id = `<b>50% a/b?#${'x'.repeat(200)}😀`;
+    const [markup, long] = ['<img src=x>', 'y'.repeat(1_000)];
+    const operations = [{ field: 'tags', op: 'add', element: long }];
+    const url = `/v1/entities/article/${encodeURIComponent(id)}/changes`;
+    const body = JSON.stringify({ operations, note: markup });
+    expect(await sendRequest(regions.at('us').http, { method: 'POST', url, body })).toMatchObject({
+      status: 200,
+    });
+    await page.setViewportSize({ width: 390, height: 844 });
+    await page.goto(
+      `${(await serveDeployed({ eu: 'http://127.0.0.1:1', ap: 'http://127.0.0.1:1' })).url}/entities/article/%`,
+    );
+    await page.getByText('No answer from eu and ap. No other region has it.').waitFor();
+    expect(await tooWide(page)).toEqual([]);
+    await page.getByRole('link', { name: id }).click();
+    await page.getByRole('heading', { name: `article/${id}` }).waitFor();
+    await page.getByRole('cell', { name: markup }).waitFor();
+    expect(await page.locator('main').innerText()).not.toContain(long);
+    await page.locator('summary').first().click();
+    expect(await page.locator('main').innerText()).toContain(long);
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
+    expect(await violations(page)).toEqual([]);
+  });
+
+  it('no longer calls an entity equal when the console has ended', async () => {
+    await sendRequest(regions.at('us').http, {
+      method: 'PATCH',
+      url: '/v1/entities/profile/left',
+      body: '{"city":"Rome"}',
+    });
+    const addresses = names.map((region) => ({ region, url: regions.at(region).http }));
+    const ending = await serveConsole({ port: 0, regions: addresses });
+    try {
+      await page.goto(`${ending.url}/entities/profile/left`);
+      await page.getByText('It is equal in us, eu and ap.').waitFor();
+    } finally {
+      await ending.close();
+    }
+    await page.getByText('us, eu and ap do not answer.').waitFor();
   });
 });
 
@@ -382,6 +453,67 @@ it('offers only what the access token allows, and names the role that is missing
   }
 });
 
+it('`atoll console` shows regions with a token that only observes, and keeps it from the browser and from other sites', async () => {
+  const token = 'the-token-of-a-person-on-call';
+  const memory = await MemoryApiServers.started([{ role: 'observe', name: 'on call', token }]);
+  onTestFinished(() => memory.stop());
+  const [us, eu] = [await memory.listen('us'), await memory.listen('eu')];
+  await memory
+    .at('us')
+    .process.submit(
+      {
+        entity: { type: 'cart', id: '1' },
+        kind: 'update',
+        operations: [{ field: 'coupon', op: 'set', value: 'A' }],
+      },
+      { maxWaitMillis: 1_000 },
+    );
+  const program = spawn(process.execPath, ['apps/cli/bin/atoll.js', 'console', '--port', '0'], {
+    cwd: repositoryRoot,
+    env: { ...process.env, ATOLL_ENDPOINTS: `us=${us.base};eu=${eu.base}`, ATOLL_TOKEN: token },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  onTestFinished(() => void program.kill());
+  const [url = ''] = String(await once(program.stdout, 'data')).split('\n');
+
+  const paths = new Set<string>();
+  page.on('request', (request) => {
+    if (request.method() === 'GET' && !request.url().includes('/api/changes')) paths.add(request.url());
+  });
+  await page.goto(url);
+  await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
+  expect(await page.getByRole('button', { name: 'Move leaders…' }).count()).toBe(0);
+  await page.goto(`${url}/entities/cart/1`);
+  await page.getByText('It is equal in us and eu.').waitFor();
+  expect(await page.getByRole('button', { name: 'Change…' }).count()).toBe(0);
+  expect(browser.errors).toEqual([]);
+  expect(paths).toContain(`${url}/console.js`);
+  for (const path of paths) {
+    const response = await fetch(path);
+    expect(`${JSON.stringify([...response.headers])}${await response.text()}`, path).not.toContain(token);
+  }
+
+  const other = await serveOther((_request, response) =>
+    response.setHeader('content-type', 'text/html').end('<p>other'),
+  );
+  const session = await page.context().newCDPSession(page);
+  await session.send('Network.enable');
+  // The browser hides the responses from the other site, but not from its own tools.
+  const statuses: number[] = [];
+  for (const site of [other, other.replace('127.0.0.1', 'localhost')]) {
+    await page.goto(site);
+    const record = ({ statusCode }: { readonly statusCode: number }): number => statuses.push(statusCode);
+    const count = statuses.length;
+    session.on('Network.responseReceivedExtraInfo', record);
+    for (const options of [{}, { mode: 'no-cors' }]) {
+      const request = `fetch('${url}/api/regions/us/v1/entities/cart/1', ${JSON.stringify(options)})`;
+      expect(await page.evaluate(`${request}.then(() => 'read', () => 'failed')`)).toBe('failed');
+    }
+    await expect.poll(() => statuses.slice(count).filter((status) => status === 403)).toHaveLength(2);
+    session.off('Network.responseReceivedExtraInfo', record);
+  }
+});
+
 describe('Regions', () => {
   it('moves the leaders of strong shards, after it has shown what would change', async () => {
     const leaders = async (): Promise<readonly unknown[]> => {
@@ -413,8 +545,9 @@ describe('Regions', () => {
     await regions.stack.link('us', 'eu').cut();
     await regions.stack.link('eu', 'us').cut();
     await page.getByRole('heading', { name: 'us receives no heartbeats from eu' }).waitFor();
-    await page.getByText('What to do').click();
+    await page.getByText('What to do').press('Enter');
     await page.getByText('Repair the network').waitFor();
+    expect(await notReachedByTab(page)).toEqual([]);
     await page
       .getByRole('cell', { name: /No contact for/ })
       .first()
@@ -436,16 +569,28 @@ describe('Regions', () => {
   });
 
   it('is shown instead of Play for deployed regions', async () => {
-    const deployed = await serveConsole({
-      port: 0,
-      regions: names.map((region) => ({ region, url: regions.at(region).http })),
-    });
-    try {
-      await page.goto(`${deployed.url}/play/cart`);
-      await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
-    } finally {
-      await deployed.close();
-    }
+    await page.goto(`${(await serveDeployed()).url}/play/cart`);
+    await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
+  });
+
+  it('shows a region while the others accept connections and do not answer', async () => {
+    const silent = await serveOther(() => undefined);
+    const { url } = await serveDeployed({ eu: silent, ap: silent });
+    let timeouts = 0;
+    page.on('response', (response) => (timeouts += Number(response.status() === 502)));
+    await page.goto(`${url}/regions`);
+    await page.getByRole('row', { name: /^us ready/ }).waitFor();
+    await page.getByRole('heading', { name: 'No answer yet from eu and ap' }).waitFor();
+    expect(timeouts).toBe(0);
+  });
+
+  it('names a region whose load balancer answers with an error page', async () => {
+    const balancer = await serveOther((_request, response) =>
+      response.writeHead(503).end('<h1>No server</h1>'),
+    );
+    await page.goto(`${(await serveDeployed({ ap: balancer })).url}/regions`);
+    await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
+    await page.getByRole('cell', { name: 'status 503' }).waitFor();
   });
 
   it('fits a phone, and shows the others while one region does not answer', async () => {
@@ -520,6 +665,10 @@ describe('Conflicts', () => {
       .click();
     await page.getByRole('heading', { name: 'Monday or Tuesday or Friday?' }).waitFor();
     expect(await violations(page)).toEqual([]);
+    await page.keyboard.press('?');
+    await page.getByRole('dialog', { name: 'Keys' }).waitFor();
+    expect(await violations(page)).toEqual([]);
+    await page.keyboard.press('Escape');
     await page.keyboard.press('2');
     await page.getByText('Decided: Tuesday.').waitFor();
     await expect.poll(() => slotsOf(id)).toEqual(names.map(() => 'Tuesday'));
@@ -528,6 +677,7 @@ describe('Conflicts', () => {
     await page.getByText('Decided: Sunday.').waitFor();
     await expect.poll(() => slotsOf(id)).toEqual(names.map(() => 'Sunday'));
     for (const region of names) expect(await countOpen(region, 'meeting', id)).toBe(0);
+    expect(await notReachedByTab(page)).toEqual([]);
     expect(browser.errors).toEqual([]);
   });
 
@@ -618,3 +768,42 @@ async function slotsOf(id: string): Promise<readonly unknown[]> {
     sendRequest(regions.at(region).http, { method: 'GET', url: `/v1/entities/meeting/${id}` });
   return Promise.all(names.map(async (region) => (await read(region)).body.value.slot as unknown));
 }
+
+// The last test: it leaves two regions.
+it('shows a region that has stopped with the command to run, then the events that it lacks, then that it was removed', async () => {
+  const at = (region: string) => createRegionClient({ region, url: regions.at(region).http });
+  await at('us').change(
+    { type: 'cart', id: 'to-fetch' },
+    { operations: [{ field: 'coupon', op: 'set', value: 'A' }] },
+    { mutationId: crypto.randomUUID() },
+  );
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.goto(`${server.url}/regions`);
+  await regions.replaceDatabase('ap');
+  await page.getByRole('heading', { name: 'ap is not ready' }).waitFor();
+  await page.getByText(/^Region 'ap' has stopped: .* run: atoll region join ap$/).waitFor();
+  expect(await tooWide(page)).toEqual([]);
+  expect(await violations(page)).toEqual([]);
+
+  // The region cannot store what it fetches, so it does not finish joining.
+  const database = new pg.Client(regions.databaseUrl('ap'));
+  await database.connect();
+  try {
+    await database.query('begin; lock table atoll.event in share mode');
+    await joinRegion(at('ap'), { dryRun: false });
+    await page.getByText(/joins the others with a new database: it lacks [1-9]\d* events/).waitFor();
+  } finally {
+    await database.end();
+  }
+  await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
+
+  await regions.at('ap').stop();
+  await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
+  for (const region of ['us', 'eu'])
+    await expect
+      .poll(() => removeRegion(at(region), { region: 'ap', dryRun: false }))
+      .toMatchObject({ applied: true });
+  await page.getByRole('heading', { name: 'All remaining regions are healthy' }).waitFor();
+  await page.getByRole('row', { name: /^ap .*removed$/ }).waitFor();
+  expect(await violations(page)).toEqual([]);
+});

@@ -5,9 +5,12 @@ import { NewestResponses } from '../newest-responses.js';
 import { groupConflicts } from './subjects.js';
 
 const conflictsPerPage = 50;
+/** A longer list grows only on request, so that a page that stays open does not grow without end. */
+const conflictsMax = 500;
 
 /**
- * Open conflicts in pages, the newest first. What was shown once stays, also when it is decided, so that a decision can be changed.
+ * The open conflicts of a region in pages, the newest first. What was shown once stays, also when it is decided, so that a decision
+ * can be changed.
  */
 export class ConflictList {
   private readonly conflicts = signal<readonly Conflict[] | undefined>(undefined);
@@ -17,29 +20,30 @@ export class ConflictList {
   readonly next = signal<string | null>(null);
   /** Why the last request failed, as a sentence. */
   readonly problem = signal<string | undefined>(undefined);
-  /** The region that `next` belongs to. */
-  private region = '';
   private readonly responses = new NewestResponses();
 
-  constructor(private readonly filter: Pick<ConflictQuery, 'type' | 'field' | 'decision'>) {}
+  constructor(
+    private readonly region: string,
+    private readonly filter: Pick<ConflictQuery, 'type' | 'field' | 'decision'>,
+  ) {}
 
-  /** Adds the conflicts that are new since the last call, or those of another region. */
-  async readNewest(region: string): Promise<void> {
+  /** Adds the conflicts that are new since the last call. */
+  async readNewest(): Promise<void> {
+    if ((this.conflicts.value?.length ?? 0) >= conflictsMax) return;
     const isNewest = this.responses.request();
-    const page = await this.read(region, undefined);
+    const page = await this.read(undefined);
     if (page === undefined || !isNewest()) return;
     const hasGap = this.add(page.conflicts, 'before') === page.conflicts.length;
     // If none was known, the conflicts between these and the known ones are on the next page.
-    if (hasGap || region !== this.region) this.next.value = page.next;
-    this.region = region;
+    if (hasGap) this.next.value = page.next;
   }
 
   async readMore(): Promise<void> {
-    const { region, next } = this;
+    const { next } = this;
     const after = next.value;
     if (after === null) return;
-    const page = await this.read(region, after);
-    if (page === undefined || next.value !== after || region !== this.region) return;
+    const page = await this.read(after);
+    if (page === undefined || next.value !== after) return;
     this.add(page.conflicts, 'after');
     next.value = page.next;
   }
@@ -54,10 +58,10 @@ export class ConflictList {
     return added.length;
   }
 
-  private async read(region: string, after: string | undefined): Promise<ConflictPage | undefined> {
+  private async read(after: string | undefined): Promise<ConflictPage | undefined> {
     const page = { unresolved: true, limit: conflictsPerPage, ...(after !== undefined && { after }) };
     try {
-      const found = await readConflicts(region, { ...this.filter, ...page });
+      const found = await readConflicts(this.region, { ...this.filter, ...page });
       this.problem.value = undefined;
       return found;
     } catch (error) {

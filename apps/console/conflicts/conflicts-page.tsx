@@ -3,7 +3,7 @@ import { useEffect, useMemo } from 'preact/hooks';
 import type { Conflict, ConflictCount, EntityTypeDescription } from '@atoll/api/types.js';
 import { readConflicts, readOf, RequestFailed } from '../console-client.js';
 import { pathTo } from '../entities/entity-list.js';
-import { formatAge, formatCount } from '../format.js';
+import { formatAge, formatCount, formatEntities, formatList, shorten } from '../format.js';
 import { useKeys } from '../keys.js';
 import { go, Link } from '../navigation.js';
 import { Scrolling } from '../scrolling.js';
@@ -12,7 +12,15 @@ import { ConflictList } from './conflict-list.js';
 import { Decision } from './decision.js';
 import { LookThrough } from './look-through.js';
 import { Sides, Waiting } from './parts.js';
-import { describeReason, describeSide, groupConflicts, keyOf, sidesOf, type Subject } from './subjects.js';
+import {
+  describeReason,
+  describeSide,
+  groupConflicts,
+  isDelete,
+  keyOf,
+  sidesOf,
+  type Subject,
+} from './subjects.js';
 
 export interface ConflictsPageProps {
   readonly types: readonly EntityTypeDescription[];
@@ -29,9 +37,9 @@ export interface ConflictsPageProps {
 
 /** What waits for a person, and what a rule has decided. */
 export function ConflictsPage(props: ConflictsPageProps) {
-  const { regions, counts, part, field } = props;
+  const { counts, part, field } = props;
   const source = counts.source.value;
-  const isComplete = counts.answers.value.size + counts.failures.value.size >= regions.length;
+  const isComplete = counts.awaited.value.length === 0;
   if (source === undefined) {
     return (
       <main class="wide" aria-busy={!isComplete}>
@@ -75,7 +83,7 @@ function Missing({ counts, source }: { readonly counts: ConflictCounts; readonly
       ))}
       {differing.length > 0 && (
         <p>
-          These are the conflicts that {source} knows. Changes are on their way, so {differing.join(' and ')}{' '}
+          These are the conflicts that {source} knows. Changes are on their way, so {formatList(differing)}{' '}
           {differing.length === 1 ? 'knows' : 'know'} others.{' '}
           {differing.map((region) => (
             <button key={region} type="button" class="as-link" onClick={() => (counts.chosen.value = region)}>
@@ -95,7 +103,7 @@ interface ForPeopleProps extends ConflictsPageProps {
 }
 
 function ForPeople({ types, regions, counts, canWrite, hasPlay, source, conflictId }: ForPeopleProps) {
-  const list = useMemo(() => new ConflictList({ decision: 'person' }), []);
+  const list = useMemo(() => new ConflictList(source, { decision: 'person' }), [source]);
   /** What was decided on this page, by subject. */
   const decided = useSignal<ReadonlyMap<string, string>>(new Map());
   /** A conflict that the address names, and the list does not have. */
@@ -104,7 +112,7 @@ function ForPeople({ types, regions, counts, canWrite, hasPlay, source, conflict
     0,
     ...counts.shown.value.map((one) => (one.decision === 'person' ? one.newestMillis : 0)),
   );
-  useEffect(() => void list.readNewest(source), [source, newest]);
+  useEffect(() => void list.readNewest(), [list, newest]);
   const subjects = list.subjects.value;
   const isNamed = ({ conflicts }: Subject): boolean => conflicts.some(({ id }) => id === conflictId);
   const listed = subjects?.find(isNamed);
@@ -147,7 +155,9 @@ function ForPeople({ types, regions, counts, canWrite, hasPlay, source, conflict
                   <time class="note" dateTime={new Date(subject.conflicts[0].detectedMillis).toISOString()}>
                     {formatWhen(subject.conflicts[0].detectedMillis)}
                   </time>
-                  <small>{decided.value.get(keyOf(subject)) ?? describeSubject(subject, regions)}</small>
+                  <small>
+                    {shorten(decided.value.get(keyOf(subject)) ?? describeSubject(subject, regions))}
+                  </small>
                 </Link>
               </li>
             ))}
@@ -197,9 +207,9 @@ function describeSubject(subject: Subject, regions: readonly string[]): string {
   const { field } = subject;
   const sides = sidesOf(subject, regions);
   if (field === '*') {
-    const verb = (side: (typeof sides)[number]): string =>
-      describeSide(side, field) === 'deleted' ? 'deleted' : 'edited';
-    return [...new Set(sides.map((side) => `${verb(side)} in ${side.region}`))].join(', ');
+    return [
+      ...new Set(sides.map((side) => `${isDelete(side) ? 'deleted' : 'edited'} in ${side.region}`)),
+    ].join(', ');
   }
   return `${field}: ${sides.map((side) => describeSide(side, field)).join(' or ')}`;
 }
@@ -218,7 +228,7 @@ function Rules({ counts, source }: { readonly counts: ConflictCounts; readonly s
   return (
     <section class="rules" aria-label="Decided by a rule">
       <h2>Decided by a rule</h2>
-      <p class="note">{formatCount(entities)} entities. Nothing to do, unless a rule is wrong</p>
+      <p class="note">{formatEntities(entities)}. Nothing to do, unless a rule is wrong</p>
       <Scrolling name="Decided by a rule">
         <table class="stacked">
           <thead>

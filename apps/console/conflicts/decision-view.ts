@@ -20,9 +20,9 @@ import {
   type EntityHere,
 } from '../console-client.js';
 import { describeChange, formatFields, formatValue, isObject } from '../entities/describe-change.js';
-import { hasSeen } from '../entities/merge-histories.js';
+import { hasSeen, newestFirst } from '../entities/merge-histories.js';
 import { operationsToRestore, operationToConfirm } from './restore.js';
-import { describeSide, operationsOf, sidesOf, type Subject } from './subjects.js';
+import { describeSide, isDelete, operationsOf, sidesOf, type Subject } from './subjects.js';
 
 /** One of the results that a person can choose. */
 export interface Choice {
@@ -90,7 +90,7 @@ export class DecisionView {
     if (field === '*' || sides.length === 0) return undefined;
     const common = entries
       .filter(({ dot }) => sides.every((side) => side !== undefined && hasSeen(side.context, dot)))
-      .toSorted((a, b) => b.time.wallMillis - a.time.wallMillis || b.time.counter - a.time.counter)
+      .toSorted(newestFirst)
       .flatMap(({ changes }) => changes.filter((one) => one.field === field));
     return common[0] && describeChange(field, common[0].change).replace(`${field} `, '');
   });
@@ -146,7 +146,6 @@ export class DecisionView {
     const { removed, description } = this;
     const value = this.opened.value;
     if (value === undefined) return [];
-    const isDelete = (side: ConflictSide): boolean => describeSide(side, '*') === 'deleted';
     const [deleted, edited] = [
       this.sides.value.find(isDelete),
       this.sides.value.find((side) => !isDelete(side)),

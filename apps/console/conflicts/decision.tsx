@@ -4,10 +4,12 @@ import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
 import { callerName } from '../entities/conflict-table.js';
 import { formatFields, isObject } from '../entities/describe-change.js';
 import { pathTo } from '../entities/entity-list.js';
+import { formatList, shorten } from '../format.js';
 import { useKeys } from '../keys.js';
+import { LongText } from '../long-text.js';
 import { Link } from '../navigation.js';
 import { DecisionView, onlySet, type Choice } from './decision-view.js';
-import { describeSide, type Subject } from './subjects.js';
+import { isDelete, type Subject } from './subjects.js';
 
 interface DecisionProps {
   readonly subject: Subject;
@@ -41,19 +43,21 @@ export function Decision(props: DecisionProps) {
       <p class="to-list note">
         <Link href="/conflicts">All conflicts</Link>
       </p>
-      <h2>{field === '*' ? 'Deleted or edited?' : `${choices.map(({ text }) => text).join(' or ')}?`}</h2>
+      <h2>
+        {field === '*' ? 'Deleted or edited?' : `${shorten(choices.map(({ text }) => text).join(' or '))}?`}
+      </h2>
       <p class="lead" role="status">
         <Story view={view} subject={subject} />{' '}
         {decided.value !== undefined ? (
-          <strong>Decided: {decided.value}.</strong>
+          <strong>Decided: {shorten(decided.value)}.</strong>
         ) : (
           field !== '*' && 'Until someone decides, readers get all values.'
         )}
       </p>
       {view.problem.value !== undefined && <p role="alert">{view.problem.value}</p>}
       {view.before.value !== undefined && (
-        <Fork count={choices.length} regions={regions} choices={choices}>
-          {choices.length > 2 ? 'All' : 'Both'} had seen <strong>{view.before.value}</strong>
+        <Fork regions={regions} choices={choices}>
+          {choices.length > 2 ? 'All' : 'Both'} had seen <strong>{shorten(view.before.value)}</strong>
         </Fork>
       )}
       <div class="choices">
@@ -61,7 +65,7 @@ export function Decision(props: DecisionProps) {
           <section
             key={choice.action}
             class={`card region-${choice.side === undefined ? '' : regions.indexOf(choice.side.region)}`}
-            aria-label={choice.text}
+            aria-label={shorten(choice.text)}
           >
             <Origin choice={choice} />
             {canWrite && (choice.change !== undefined || decided.value === choice.text) && (
@@ -71,7 +75,7 @@ export function Decision(props: DecisionProps) {
                 aria-keyshortcuts={String(index + 1)}
                 onClick={() => decide(choice)}
               >
-                {decided.value === choice.text ? 'Chosen' : choice.action} <kbd>{index + 1}</kbd>
+                {decided.value === choice.text ? 'Chosen' : shorten(choice.action)} <kbd>{index + 1}</kbd>
               </button>
             )}
           </section>
@@ -112,20 +116,16 @@ function Story({ view, subject }: { readonly view: DecisionView; readonly subjec
   const sides = view.sides.value;
   const name = `${type}/${id}`;
   if (field === '*') {
-    const regionsOf = (isDelete: boolean): string =>
-      [
-        ...new Set(
-          sides
-            .filter((side) => (describeSide(side, field) === 'deleted') === isDelete)
-            .map(({ region }) => region),
-        ),
-      ].join(' and ');
+    const regionsOf = (hasDeleted: boolean): string =>
+      formatList(new Set(sides.filter((side) => isDelete(side) === hasDeleted).map(({ region }) => region)));
     const removed = view.removed.value;
     return (
       <>
         {regionsOf(true)} deleted <strong>{name}</strong> while {regionsOf(false)} edited it. The edit brought
         it back
-        {removed === null ? '.' : `, without what the delete removed: ${formatFields(onlySet(removed))}.`}
+        {removed === null
+          ? '.'
+          : `, without what the delete removed: ${shorten(formatFields(onlySet(removed)))}.`}
       </>
     );
   }
@@ -133,7 +133,7 @@ function Story({ view, subject }: { readonly view: DecisionView; readonly subjec
   const others = regions.length > 2 ? 'the others' : 'the other';
   return (
     <>
-      {regions.length > 1 ? `${regions.join(' and ')} set` : `Two clients in ${regions.join('')} set`}{' '}
+      {regions.length > 1 ? `${formatList(regions)} set` : `Two clients in ${regions.join('')} set`}{' '}
       <strong>{field}</strong> of {name} without seeing {others}.
     </>
   );
@@ -151,7 +151,9 @@ function Origin({ choice: { side, text } }: { readonly choice: Choice }) {
   return (
     <>
       <h3>{side?.region ?? 'Both'}</h3>
-      <output>{text}</output>
+      <div class="value">
+        <LongText text={text} />
+      </div>
       <dl>
         {rows
           .filter(([, value]) => value)
@@ -167,20 +169,19 @@ function Origin({ choice: { side, text } }: { readonly choice: Choice }) {
 }
 
 interface ForkProps {
-  readonly count: number;
   readonly regions: readonly string[];
   readonly choices: readonly Choice[];
   readonly children: preact.ComponentChildren;
 }
 
 /** Lines from what all had seen to the cards. */
-function Fork({ count, regions, choices, children }: ForkProps) {
+function Fork({ regions, choices, children }: ForkProps) {
   return (
     <div class="fork">
       <p class="note">{children}</p>
       <svg viewBox="0 0 100 24" preserveAspectRatio="none" aria-hidden="true">
         {choices.map(({ side, text }, index) => {
-          const x = ((index + 0.5) / count) * 100;
+          const x = ((index + 0.5) / choices.length) * 100;
           return (
             <path
               key={text}

@@ -4,7 +4,7 @@ import type { Conflict, EntityTypeDescription } from '@atoll/api/types.js';
 import { RequestFailed, resolveConflict } from '../console-client.js';
 import { policyWords, isObject } from '../entities/describe-change.js';
 import { pathTo } from '../entities/entity-list.js';
-import { formatCount } from '../format.js';
+import { formatCount, formatEntities, shorten } from '../format.js';
 import { Link } from '../navigation.js';
 import { Scrolling } from '../scrolling.js';
 import { ConflictList } from './conflict-list.js';
@@ -24,13 +24,13 @@ interface LookThroughProps {
 
 /** What a rule has decided for a field, with the other value of each. */
 export function LookThrough({ types, regions, counts, canWrite, source, type, field }: LookThroughProps) {
-  const list = useMemo(() => new ConflictList({ type, field }), []);
+  const list = useMemo(() => new ConflictList(source, { type, field }), [source]);
   /** By conflict: what was written instead, or why not. */
   const results = useSignal<ReadonlyMap<string, string>>(new Map());
   const selected = useSignal<ReadonlySet<string>>(new Set());
   const isWorking = useSignal(false);
   const count = counts.shown.value.find((one) => one.type === type && one.field === field);
-  useEffect(() => void list.readNewest(source), [source, count?.newestMillis]);
+  useEffect(() => void list.readNewest(), [list, count?.newestMillis]);
   const subjects = list.subjects.value;
   if (subjects === undefined) return <Waiting problem={list.problem.value} />;
 
@@ -48,7 +48,7 @@ export function LookThrough({ types, regions, counts, canWrite, source, type, fi
       const [conflict] = subject.conflicts;
       const other = otherOf(conflict);
       if (other === undefined) continue;
-      let result = `Now ${other.text}`;
+      let result = `Now ${shorten(other.text)}`;
       try {
         await resolveConflict(source, conflict.id, { operations: other.operations });
       } catch (error) {
@@ -79,7 +79,7 @@ export function LookThrough({ types, regions, counts, canWrite, source, type, fi
           <p class="lead">
             {subjects.length === 0
               ? 'No open conflicts.'
-              : `${rule ?? 'An own policy decided'}. ${formatCount(count?.entities ?? subjects.length)} entities have another value that was lost.`}
+              : `${rule ?? 'An own policy decided'}. Another value was lost in ${formatEntities(count?.entities ?? subjects.length)}.`}
           </p>
         </div>
         {canWrite && replaceable.length > 0 && (

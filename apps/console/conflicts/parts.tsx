@@ -1,4 +1,5 @@
 import type { Conflict } from '@atoll/api/types.js';
+import { shorten } from '../format.js';
 import { describeSide } from './subjects.js';
 
 /** Before the first answer, or instead of it. */
@@ -22,11 +23,14 @@ export function Sides({ conflict: { low, high, field }, isKept, regions }: Sides
     <>
       {[low, high]
         .filter(({ kept }) => (kept !== false) === isKept)
-        .map((side) => (
-          <div key={side.dot} class={`side region-${regions.indexOf(side.region)}`}>
-            <b>{side.region}</b> {isKept ? describeSide(side, field) : <s>{describeSide(side, field)}</s>}
-          </div>
-        ))}
+        .map((side) => {
+          const text = shorten(describeSide(side, field));
+          return (
+            <div key={side.dot} class={`side region-${regions.indexOf(side.region)}`}>
+              <b>{side.region}</b> {isKept ? text : <s>{text}</s>}
+            </div>
+          );
+        })}
     </>
   );
 }

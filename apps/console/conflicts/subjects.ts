@@ -7,7 +7,7 @@ import type {
   JsonObject,
 } from '@atoll/api/types.js';
 import { describeChange, isObject, policyWords } from '../entities/describe-change.js';
-import { formatAge } from '../format.js';
+import { formatAge, shorten } from '../format.js';
 
 /** The open conflicts of one field of an entity. One decision resolves them all. */
 export interface Subject extends EntityRef {
@@ -38,6 +38,8 @@ function changesOf({ change }: ConflictSide): readonly Json[] | undefined {
   if (!isObject(change) || change['kind'] === 'delete') return undefined;
   return Array.isArray(change['changes']) ? (change['changes'] as readonly Json[]) : [];
 }
+
+export const isDelete = (side: ConflictSide): boolean => changesOf(side) === undefined;
 
 /** What a side wrote, in words, such as `10:00` or `tea +3`. */
 export function describeSide(side: ConflictSide, field: string): string {
@@ -108,5 +110,5 @@ export function describeReason({ field, policy, low, high }: Conflict): string {
   const [lost, kept] = low.kept === false ? [low, high] : [high, low];
   if (policy !== 'last-writer-wins') return policyWords[policy] ?? `The own policy ${policy} decided`;
   const millis = kept.time.wallMillis - lost.time.wallMillis;
-  return `${describeSide(kept, field)} was written ${formatAge(millis)} later`;
+  return `${shorten(describeSide(kept, field))} was written ${formatAge(millis)} later`;
 }

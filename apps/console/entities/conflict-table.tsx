@@ -1,7 +1,9 @@
-import type { Conflict, ConflictSide, Json } from '@atoll/api/types.js';
+import type { Conflict, ConflictSide } from '@atoll/api/types.js';
+import { describeSide, isDelete } from '../conflicts/subjects.js';
+import { shorten } from '../format.js';
 import { Link } from '../navigation.js';
 import { Scrolling } from '../scrolling.js';
-import { describeChange, formatValue, isObject, policyWords } from './describe-change.js';
+import { policyWords } from './describe-change.js';
 
 interface ConflictTableProps {
   readonly conflicts: readonly Conflict[];
@@ -59,10 +61,10 @@ function Side({ side, field, regions }: SideProps) {
   const by = [callerName(caller), note].filter(Boolean).join(', ');
   return (
     <div class={`side region-${regions.indexOf(region)}`}>
-      <b>{region}</b> {changesOf(side, field)}
+      <b>{region}</b> {shorten(describeSide(side, field))}
       <small>
         {kept === false && ' lost'}
-        {by !== '' && ` (${by})`}
+        {by !== '' && ` (${shorten(by)})`}
       </small>
     </div>
   );
@@ -72,15 +74,6 @@ function Side({ side, field, regions }: SideProps) {
 export function callerName(caller: string | null): string {
   return caller === 'local' ? '' : (caller ?? 'the region itself');
 }
-
-function changesOf({ change }: ConflictSide, field: string): string {
-  if (!isObject(change)) return formatValue(change);
-  if (change['kind'] === 'delete') return 'deleted';
-  const changes = Array.isArray(change['changes']) ? (change['changes'] as readonly Json[]) : [];
-  return changes.map((one) => describeChange(field, one).replace(`${field} `, '')).join(', ');
-}
-
-const isDelete = ({ change }: ConflictSide): boolean => isObject(change) && change['kind'] === 'delete';
 
 /** Whether no rule could decide: all values are kept, or an edit brought a deleted entity back. */
 function isForPerson({ field, low, high, resolvedBy }: Conflict): boolean {
@@ -96,5 +89,5 @@ function describeResult({ field, low, high, resolvedBy, policy }: Conflict): str
   if (field === '*') return isDelete(kept) ? 'The delete was kept' : 'The edit brought it back';
   if (policy === 'last-writer-wins') return 'The later write was kept';
   if (low.kept === null || high.kept === null) return 'An own policy decided';
-  return `${kept.region} was kept: ${(policyWords[policy] ?? policy).toLowerCase()}`;
+  return `The change of ${kept.region} was kept: ${(policyWords[policy] ?? policy).toLowerCase()}`;
 }

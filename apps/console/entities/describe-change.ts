@@ -32,7 +32,8 @@ function describeAction({ kind, by, to }: JsonObject): string {
   return String(kind);
 }
 
-const missing = '–';
+/** The text of a value that does not exist. */
+export const missing = '–';
 
 /** A value for people: without quotes, and siblings as alternatives. */
 export function formatValue(value: Json | undefined): string {

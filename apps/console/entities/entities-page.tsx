@@ -53,7 +53,9 @@ export function EntitiesPage({ types, regions, type, id, canWrite }: EntitiesPag
         />
         <button type="submit">Show</button>
       </form>
-      {id === '' ? (
+      {type !== '' && type !== name ? (
+        <h1>There is no type {type}</h1>
+      ) : id === '' ? (
         <>
           <h1>{name}</h1>
           <EntityList key={name} type={name} regions={regions} />

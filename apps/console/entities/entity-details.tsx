@@ -6,7 +6,10 @@ import { callerName, ConflictTable } from './conflict-table.js';
 import { describeChange, formatValue, isObject, policyWords } from './describe-change.js';
 import { EntityView } from './entity-view.js';
 import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js';
+import { formatList } from '../format.js';
+import { LongText } from '../long-text.js';
 import { Scrolling } from '../scrolling.js';
+import { useIsLate } from '../use-is-late.js';
 import { EntityList } from './entity-list.js';
 
 interface EntityDetailsProps {
@@ -20,18 +23,34 @@ interface EntityDetailsProps {
 /** One entity: its values in each region, what was merged, and its history. */
 export function EntityDetails({ description, id, regions, canWrite }: EntityDetailsProps) {
   const type = description.name;
+  const name = `${type}/${id}`;
   const view = useMemo(() => new EntityView(regions, { type, id }), []);
   useEffect(() => () => view.close(), []);
-  const answers = view.answers.value;
-  if (answers.size === 0 && view.failures.value.size === 0) return null;
-  const rows = view.rows.value;
-  if (answers.size === regions.length && rows.length === 0) {
+  const isLate = useIsLate();
+  const { answers, failures } = view;
+  const isAwaited = (region: string): boolean => !answers.value.has(region) && !failures.value.has(region);
+  if (regions.some(isAwaited) && !isLate) return null;
+  if (answers.value.size === 0) {
+    const [reason] = failures.value.values();
     return (
       <>
-        <h1>
-          {type}/{id}
-        </h1>
-        <p class="lead">No region has it. These ids follow:</p>
+        <h1>{name}</h1>
+        {!regions.some(isAwaited) && <p role="alert">{reason}</p>}
+      </>
+    );
+  }
+  const rows = view.rows.value;
+  if (rows.length === 0) {
+    const silent = regions.filter((region) => !answers.value.has(region));
+    return (
+      <>
+        <h1>{name}</h1>
+        <p class="lead">
+          {silent.length === 0
+            ? 'No region has it.'
+            : `No answer from ${formatList(silent)}. No other region has it.`}{' '}
+          These ids follow:
+        </p>
         <EntityList type={type} regions={regions} from={id} />
       </>
     );
@@ -40,11 +59,9 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
     <>
       <header class="title">
         <div>
-          <h1>
-            {type}/{id}
-          </h1>
+          <h1>{name}</h1>
           <p class="lead" role="status">
-            {describeDifference(view)}
+            {describeDifference(view, description)}
           </p>
         </div>
         <div class="buttons">
@@ -65,25 +82,36 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
 }
 
 /** Which region lacks what, in one sentence each. */
-function describeDifference({ regions, rows, failures, answers }: EntityView): string {
+function describeDifference(view: EntityView, description: EntityTypeDescription): string {
+  const { regions, rows, failures, answers } = view;
   const silent = regions.filter((region) => failures.value.has(region));
-  const lacking = regions.flatMap((region) => {
-    const missing = rows.value.filter(
-      ({ knownIn, appliedIn }) => knownIn.has(region) && !appliedIn.has(region),
-    );
+  const answering = regions.filter((region) => answers.value.has(region) && !failures.value.has(region));
+  const sentences = answering.flatMap((region) => {
+    const missing = rows.value.filter(({ appliedIn }) => !appliedIn.has(region));
     if (missing.length === 0) return [];
-    const from = [...new Set(missing.map(({ entry }) => entry.origin))].join(' and ');
-    return [`${region} lacks ${missing.length === 1 ? '1 change' : `${missing.length} changes`} of ${from}.`];
+    const from = formatList(new Set(missing.map(({ entry }) => entry.origin)));
+    const atLeast = view.hasOlder.value && missing.at(-1) === rows.value.at(-1) ? 'at least ' : '';
+    return [
+      `${region} lacks ${atLeast}${missing.length === 1 ? '1 change' : `${missing.length} changes`} of ${from}.`,
+    ];
   });
-  const equal = regions.filter((region) => answers.value.has(region) && !failures.value.has(region));
-  const sentences = [
-    ...(silent.length === 0
-      ? []
-      : [`${silent.join(' and ')} ${silent.length === 1 ? 'does' : 'do'} not answer.`]),
-    ...lacking,
-  ];
-  if (lacking.length === 0 && equal.length > 1) sentences.push(`It is equal in ${equal.join(' and ')}.`);
+  if (sentences.length === 0 && answering.length > 1) {
+    // A missing change can be older than the loaded part of the history.
+    const isEqual = valueRows(view, description).every(
+      ({ texts }) => new Set(presentTexts(view, texts)).size === 1,
+    );
+    sentences.push(
+      isEqual ? `It is equal in ${formatList(answering)}.` : `It differs between ${formatList(answering)}.`,
+    );
+  }
+  if (silent.length > 0)
+    sentences.unshift(`${formatList(silent)} ${silent.length === 1 ? 'does' : 'do'} not answer.`);
   return sentences.join(' ');
+}
+
+/** The texts of the regions that answer now. */
+function presentTexts({ regions, failures }: EntityView, texts: ValueRow['texts']): readonly string[] {
+  return regions.flatMap((region, index) => (failures.value.has(region) ? [] : (texts[index] ?? [])));
 }
 
 /** A line of the table of values: a field, or a key of a map. */
@@ -129,7 +157,6 @@ function valueRows({ regions, answers }: EntityView, { fields }: EntityTypeDescr
 }
 
 function textOf(value: Json | undefined): string | undefined {
-  if (isObject(value) && Object.keys(value).length === 0) return '–';
   return value === undefined ? undefined : formatValue(value);
 }
 
@@ -160,14 +187,20 @@ function Values({
           {valueRows(view, description).map(({ name, isKey, policy, texts }) => (
             <tr key={`${isKey} ${name}`}>
               <th scope="row" class={isKey ? 'key' : ''}>
-                {name}
+                <LongText text={name} />
               </th>
               {texts.map((text, index) => (
                 <td
                   key={regions[index]}
-                  class={failures.value.has(regions[index] ?? '') ? 'old' : isOdd(text, texts) ? 'odd' : ''}
+                  class={
+                    failures.value.has(regions[index] ?? '')
+                      ? 'old'
+                      : isOdd(text, presentTexts(view, texts))
+                        ? 'odd'
+                        : ''
+                  }
                 >
-                  <span>{text ?? '?'}</span>
+                  <LongText text={text ?? '?'} />
                 </td>
               ))}
               <td class="note">{policy}</td>
@@ -180,9 +213,9 @@ function Values({
 }
 
 /** Whether most of the regions show something else. */
-function isOdd(text: string | undefined, texts: readonly (string | undefined)[]): boolean {
+function isOdd(text: string | undefined, texts: readonly string[]): boolean {
   const equal = texts.filter((one) => one === text).length;
-  return equal < texts.length && equal <= texts.length / 2;
+  return equal > 0 && equal <= texts.length / 2;
 }
 
 /** What concurrent changes became. */
@@ -200,7 +233,6 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
   const { regions } = view;
   const entries = rows.map(({ entry }) => entry);
   const graph = drawGraph(entries, regions);
-  const hasMore = [...view.answers.value.values()].some(({ next }) => next !== null);
   return (
     <section>
       <h2>History</h2>
@@ -239,12 +271,18 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
                   </time>
                 </td>
                 <td>
-                  {entry.kind === 'delete'
-                    ? 'deleted'
-                    : entry.changes.map(({ field, change }) => describeChange(field, change)).join(', ')}
+                  <LongText
+                    text={
+                      entry.kind === 'delete'
+                        ? 'deleted'
+                        : entry.changes.map(({ field, change }) => describeChange(field, change)).join(', ')
+                    }
+                  />
                 </td>
                 <td>{callerName(entry.caller)}</td>
-                <td>{entry.note}</td>
+                <td>
+                  <LongText text={entry.note ?? ''} />
+                </td>
                 <td>
                   {regions.map((region, place) => (
                     <span
@@ -264,7 +302,7 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
           </tbody>
         </table>
       </Scrolling>
-      {hasMore && (
+      {view.hasOlder.value && (
         <button type="button" onClick={() => void view.readOlder()}>
           Older changes
         </button>

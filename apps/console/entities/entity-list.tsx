@@ -1,6 +1,8 @@
-import { useSignal, useSignalEffect } from '@preact/signals';
-import type { ListedEntity } from '@atoll/api/types.js';
-import { listEntities } from '../console-client.js';
+import { useSignal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
+import type { EntityPage } from '@atoll/api/types.js';
+import { listEntities, RequestFailed } from '../console-client.js';
+import { shorten } from '../format.js';
 import { Link } from '../navigation.js';
 import { formatValue } from './describe-change.js';
 
@@ -10,12 +12,11 @@ const entitiesPerPage = 50;
 export const pathTo = (type: string, id = ''): string =>
   `/entities/${encodeURIComponent(type)}${id === '' ? '' : `/${encodeURIComponent(id)}`}`;
 
-/**
- * The greatest text that is less than `id`, as far as entities are concerned: a list after it begins with `id`.
- */
-export function justBefore(id: string): string {
-  const last = id.codePointAt(id.length - 1) ?? 0;
-  return last <= 1 ? id.slice(0, -1) : `${id.slice(0, -1)}${String.fromCodePoint(last - 1)}\u{10FFFD}`;
+/** A text that is just less than `id`: a list after it begins with `id`. */
+function justBefore(id: string): string {
+  const characters = Array.from(id);
+  const last = characters.pop()?.codePointAt(0) ?? 0;
+  return characters.join('') + (last <= 1 ? '' : `${String.fromCodePoint(last - 1)}\u{10FFFD}`);
 }
 
 interface EntityListProps {
@@ -25,36 +26,40 @@ interface EntityListProps {
   readonly from?: string;
 }
 
-/** Entities in the order of their ids, from one region. */
+/** Entities in the order of their ids, from the first region that answers. */
 export function EntityList({ type, regions, from = '' }: EntityListProps) {
-  const found = useSignal<readonly ListedEntity[] | undefined>(undefined);
-  const next = useSignal<string | null>(null);
-  const after = useSignal(from === '' ? '' : justBefore(from));
+  const list = useSignal<(EntityPage & { readonly source: string }) | undefined>(undefined);
   const problem = useSignal<string | undefined>(undefined);
-  useSignalEffect(() => {
-    const start = after.value;
-    // Any region will do: the details show all of them.
-    Promise.any(regions.map((region) => listEntities(region, type, start, entitiesPerPage))).then(
-      (page) => {
-        found.value = [...(found.peek() ?? []), ...page.entities];
-        next.value = page.next;
-      },
-      () => (problem.value = 'No region answers.'),
-    );
-  });
-  if (problem.value !== undefined) return <p role="alert">{problem.value}</p>;
-  if (found.value === undefined) return null;
-  if (found.value.length === 0) {
+  const readMore = async (): Promise<void> => {
+    const known = list.value;
+    try {
+      const asked = known === undefined ? regions : [known.source];
+      const page = await listEntities(asked, type, known?.next ?? justBefore(from), entitiesPerPage);
+      // After a double click, the other request may have added this page.
+      if (list.value !== known) return;
+      list.value = { ...page, entities: [...(known?.entities ?? []), ...page.entities] };
+      problem.value = undefined;
+    } catch (error) {
+      if (!(error instanceof RequestFailed)) throw error;
+      problem.value = error.message;
+    }
+  };
+  useEffect(() => void readMore(), []);
+  const alert = problem.value !== undefined && <p role="alert">{problem.value}</p>;
+  if (list.value === undefined) return alert;
+  const { entities, next, source } = list.value;
+  if (entities.length === 0) {
     return (
       <p class="lead">
-        There is no {type}
+        Region {source} has no {type}
         {from !== '' && ` from ${from} on`}.
       </p>
     );
   }
   return (
     <>
-      <table>
+      <p class="note">As region {source} has them. Changes that have not arrived there are missing.</p>
+      <table class="entities">
         <thead>
           <tr>
             <th>Id</th>
@@ -62,18 +67,19 @@ export function EntityList({ type, regions, from = '' }: EntityListProps) {
           </tr>
         </thead>
         <tbody>
-          {found.value.map(({ id, value }) => (
+          {entities.map(({ id, value }) => (
             <tr key={id}>
               <td>
                 <Link href={pathTo(type, id)}>{id}</Link>
               </td>
-              <td class="long">{value === null ? 'deleted' : formatValue(value)}</td>
+              <td>{value === null ? 'deleted' : shorten(formatValue(value))}</td>
             </tr>
           ))}
         </tbody>
       </table>
-      {next.value !== null && (
-        <button type="button" onClick={() => (after.value = next.value ?? '')}>
+      {alert}
+      {next !== null && (
+        <button type="button" onClick={() => void readMore()}>
           More
         </button>
       )}

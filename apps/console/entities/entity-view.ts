@@ -22,6 +22,8 @@ export interface RegionAnswer {
 }
 
 const entriesPerPage = 50;
+/** More entries are dropped when new ones arrive, so that the history of a busy entity does not grow without end. */
+const entriesMax = 2_000;
 const conflictsMax = 20;
 /** Changes that arrive together are read once. */
 const readPauseMillis = 500;
@@ -35,7 +37,7 @@ function withOlder(newest: LoadedHistory, known: LoadedHistory | undefined): Loa
     return { entries, next };
   const last = entries.at(-1);
   const place = known.entries.findIndex(({ dot }) => dot === last?.dot);
-  if (place < 0) return { entries, next };
+  if (place < 0 || known.entries.length > entriesMax) return { entries, next };
   return { entries: [...entries, ...known.entries.slice(place + 1)], next: known.next };
 }
 
@@ -61,7 +63,9 @@ export class EntityView {
       ),
     ),
   );
-  private readonly responses = new Map<string, NewestResponses>();
+  readonly hasOlder = computed(() => [...this.answers.value.values()].some(({ next }) => next !== null));
+  /** By region. */
+  private readonly responses = new NewestResponses();
   private readonly waiting = new Map<string, ReturnType<typeof setTimeout>>();
   private readonly stop: () => void;
 
@@ -69,7 +73,7 @@ export class EntityView {
     readonly regions: readonly string[],
     readonly entity: EntityRef,
   ) {
-    this.stop = followChanges([entity], {
+    this.stop = followChanges(regions, [entity], {
       onContact: ({ region, isFollowed }) => {
         if (isFollowed) this.refresh(region);
         else void this.read(region);
@@ -116,20 +120,17 @@ export class EntityView {
   }
 
   private async read(region: string): Promise<void> {
-    const responses = this.responses.get(region) ?? new NewestResponses();
-    this.responses.set(region, responses);
     const request = async (): Promise<() => void> => {
-      const [entity, newest, { conflicts }] = await Promise.all([
-        readEntity(region, this.entity),
-        readHistory(region, this.entity, entriesPerPage),
-        readConflicts(region, { ...this.entity, limit: conflictsMax }),
-      ]);
+      // One after another, so that a silent region holds only one of the six connections of the browser.
+      const newest = await readHistory(region, this.entity, entriesPerPage);
+      const entity = await readEntity(region, this.entity);
+      const { conflicts } = await readConflicts(region, { ...this.entity, limit: conflictsMax });
       return () => {
         const history = withOlder(newest, this.answers.value.get(region));
         this.setAnswer(region, { entity, ...history, conflicts });
       };
     };
-    await this.attempt(region, request, responses.request());
+    await this.attempt(region, request, this.responses.request(region));
   }
 
   private setAnswer(region: string, answer: RegionAnswer): void {

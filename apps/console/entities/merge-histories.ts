@@ -17,7 +17,7 @@ export interface RegionHistory {
   readonly hasMore: boolean;
 }
 
-const isOlder = (a: HistoryEntry, b: HistoryEntry): number =>
+export const newestFirst = (a: HistoryEntry, b: HistoryEntry): number =>
   b.time.wallMillis - a.time.wallMillis ||
   b.time.counter - a.time.counter ||
   (a.dot < b.dot ? -1 : Number(a.dot > b.dot));
@@ -30,8 +30,8 @@ export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): r
   const byDot = new Map<string, HistoryEntry>();
   for (const { entries } of histories.values()) for (const entry of entries) byDot.set(entry.dot, entry);
   const ends = [...histories.values()].flatMap(({ entries, hasMore }) => (hasMore ? entries.slice(-1) : []));
-  const end = ends.toSorted(isOlder)[0];
-  const shown = [...byDot.values()].filter((entry) => end === undefined || isOlder(entry, end) <= 0);
+  const end = ends.toSorted(newestFirst)[0];
+  const shown = [...byDot.values()].filter((entry) => end === undefined || newestFirst(entry, end) <= 0);
   const knownIn = new Set(histories.keys());
   const applied = new Map(
     Array.from(histories, ([region, { entries }]) => [
@@ -39,7 +39,7 @@ export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): r
       new Set(entries.filter(({ state }) => state === 'applied').map(({ dot }) => dot)),
     ]),
   );
-  return shown.toSorted(isOlder).map((entry) => ({
+  return shown.toSorted(newestFirst).map((entry) => ({
     entry,
     knownIn,
     appliedIn: new Set([...knownIn].filter((region) => applied.get(region)?.has(entry.dot))),

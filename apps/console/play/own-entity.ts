@@ -1,7 +1,7 @@
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { formatValue, isObject } from '../entities/describe-change.js';
 import { buildOperation, formsOf, type OperationForm } from '../entities/operation-forms.js';
-import { missing, type Action, type Row, type Situation } from './situation.js';
+import { electionMillisMax, travelling, type Action, type Row, type Situation } from './situation.js';
 
 /** Path of the situations for declared types: `own-<type>`. */
 export const ownPath = 'own-';
@@ -10,7 +10,6 @@ export const ownPath = 'own-';
 const fieldsMax = 4;
 /** What each region writes to text fields, so that the values differ. */
 const samples = ['blue', 'green', 'red'];
-const electionMillisMax = 8_000;
 
 /** The declared types that have a field whose operations need no program. */
 export function ownTypes(types: readonly EntityTypeDescription[]): readonly EntityTypeDescription[] {
@@ -54,7 +53,7 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
         const shown = isObject(value) && 'escrowHere' in value ? (value['value'] ?? null) : value;
         return {
           label: field,
-          text: isObject(shown) && Object.keys(shown).length === 0 ? missing : formatValue(shown),
+          text: formatValue(shown),
           actions: forms.slice(0, 2).map((form) => actionOf(field, form, region, value)),
         };
       });
@@ -70,7 +69,7 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
             ? `Each region goes on with its own ${type}. Connect the regions to see what becomes of them.`
             : 'The regions cannot reach each other. Change it in one of them.';
         case 'travelling':
-          return 'The regions are connected, and send each other the changes that they lack.';
+          return travelling;
         case 'equal':
           return `All regions have the same ${type} again. Its merge policies have decided.`;
       }

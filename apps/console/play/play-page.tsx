@@ -224,7 +224,9 @@ function MainButton({ session, next, state }: MainButtonProps) {
           : [`Next: ${next.title}`, () => go(`/play/${next.path}`)]
         : [decision.name, () => void session.decide(regions[0] ?? '', decision)],
   };
-  const [name, step] = steps[state.phase];
+  const [name, offered] = steps[state.phase];
+  // A run without a region could not end. Links can always be connected.
+  const step = state.phase === 'ready' && session.silent.value.length > 0 ? undefined : offered;
   return (
     <button type="button" class="main" aria-disabled={step === undefined} onClick={step}>
       {name}

@@ -10,6 +10,7 @@ import {
   RequestFailed,
   type EntityHere,
 } from '../console-client.js';
+import { noticeableMillis } from '../format.js';
 import { NewestResponses } from '../newest-responses.js';
 import type { Action, Phase, Row, Situation } from './situation.js';
 import type { ChangeOnItsWay, CutPeriod, RefusedChange } from './diagram-layout.js';
@@ -26,8 +27,6 @@ export interface Outcome {
 
 /** A region that cannot decide alone waits for others for this time. Long enough for slow links, and a person waits for it. */
 const maxWaitMillisDefault = 1_000;
-/** A shorter wait needs no explanation. */
-const noticeableMillis = 300;
 /** Between the steps of a situation, so that each can be followed. */
 const stepMillis = 900;
 
@@ -61,7 +60,7 @@ export class PlaySession {
   private readonly startedMillis = performance.now();
   private readonly labels = new Map<string, string>();
   /** By region and type. */
-  private readonly responses = new Map<string, NewestResponses>();
+  private readonly responses = new NewestResponses();
   private readonly stops: (() => void)[] = [];
   /** Whether a link was connected since the last one was cut. */
   private isConnecting = false;
@@ -105,7 +104,7 @@ export class PlaySession {
     const id = `play-${Date.now().toString(36)}`;
     this.entities = situation.types.map((type) => ({ type, id }));
     this.stops.push(
-      followChanges(this.entities, {
+      followChanges(regions, this.entities, {
         onContact: ({ region, isFollowed }) => this.setFollowed(region, isFollowed),
         onChange: (change) => this.arrive(change),
         onLinks: (state) => this.setLinks(state),
@@ -192,6 +191,11 @@ export class PlaySession {
     });
     await this.until(() => this.regions.every((region) => this.followed.value.has(region)));
     await Promise.all(this.situation.first.map((action) => this.make(this.regions[0] ?? '', action)));
+    const refusal = this.outcomes.value.get(this.regions[0] ?? '')?.message;
+    if (refusal !== undefined) {
+      this.problem.value = `The first change was refused: ${refusal}`;
+      return;
+    }
     await this.until(() => this.changes.value.length > 0 && this.isComplete.value && this.areEqual.value);
     this.isStarted.value = true;
   }
@@ -264,7 +268,10 @@ export class PlaySession {
     this.silent.value = this.regions.filter(
       (one) => !next.has(one) && (one === region || this.silent.value.includes(one)),
     );
-    if (isFollowed) for (const entity of this.entities) void this.read(region, entity);
+    if (!isFollowed) return;
+    // The error of a region that has returned is out of date.
+    if (this.isStarted.value) this.problem.value = undefined;
+    for (const entity of this.entities) void this.read(region, entity);
   }
 
   private arrive({ region, notice }: RegionChange): void {
@@ -286,10 +293,7 @@ export class PlaySession {
   }
 
   private async read(region: string, { type, id }: EntityRef): Promise<void> {
-    const key = `${region} ${type}`;
-    const responses = this.responses.get(key) ?? new NewestResponses();
-    this.responses.set(key, responses);
-    const isNewest = responses.request();
+    const isNewest = this.responses.request(`${region} ${type}`);
     try {
       const found = await readEntity(region, { type, id });
       if (!isNewest()) return;
@@ -302,12 +306,12 @@ export class PlaySession {
   }
 
   private setLinks(state: LinksState): void {
-    const { regions, now } = { regions: this.regions, now: this.now() };
+    const { regions } = this;
     const links = state.links.filter(({ between }) => between.every((region) => regions.includes(region)));
     const cutBefore = countCut(this.links.value);
     batch(() => {
       this.links.value = { ...state, links };
-      this.cuts.value = trackCuts(this.cuts.value, links, now);
+      this.cuts.value = trackCuts(this.cuts.value, links, this.now());
     });
     const cutNow = countCut(this.links.value);
     if (cutNow === cutBefore) return;

@@ -1,5 +1,6 @@
+import { missing } from '../entities/describe-change.js';
 import { namesOf } from './region-names.js';
-import { missing, type Row } from './situation.js';
+import type { Row } from './situation.js';
 import type { Outcome, PlaySession } from './play-session.js';
 
 interface CardProps {
@@ -46,7 +47,7 @@ export function RegionCard({ session, region, index }: CardProps) {
 /** @param first the text before the links were cut */
 function describeOld(old: string, first: string | undefined): string {
   if (old !== missing) return `was ${old}`;
-  return first === missing ? 'new' : 'was removed';
+  return first === missing ? 'new' : 'is back';
 }
 
 interface ActionsProps {
@@ -74,13 +75,13 @@ function Actions({ session, region, row }: ActionsProps) {
 }
 
 function State({ session, region }: Pick<CardProps, 'session' | 'region'>) {
-  const missing = session.missing.value.get(region) ?? 0;
+  const lacking = session.missing.value.get(region) ?? 0;
   if (!session.followed.value.has(region)) return <Mark kind="broken">No answer</Mark>;
   const outcome = session.outcomes.value.get(region);
   if (outcome !== undefined && session.phase.value === 'apart')
     return <OutcomeMark session={session} {...outcome} />;
-  if (missing === 0) return <Mark kind="fine">Has all changes</Mark>;
-  return <Mark kind="waits">Lacks {missing === 1 ? '1 change' : `${missing} changes`}</Mark>;
+  if (lacking === 0) return <Mark kind="fine">Has all changes</Mark>;
+  return <Mark kind="waits">Lacks {lacking === 1 ? '1 change' : `${lacking} changes`}</Mark>;
 }
 
 function OutcomeMark({

@@ -20,8 +20,11 @@ export interface Action {
   readonly isDisabled?: boolean;
 }
 
-/** The text of a value that does not exist. */
-export const missing = '–';
+/** Longest wait of a change of a strong type: a new leader may have to be elected first. */
+export const electionMillisMax = 8_000;
+
+/** The sentence of most situations in the phase `travelling`. */
+export const travelling = 'The regions are connected, and send each other the changes that they lack.';
 
 /** One value of the entity, as a client of one region shows it. */
 export interface Row {

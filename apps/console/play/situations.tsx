@@ -1,12 +1,17 @@
-import type { Json, JsonObject } from '@atoll/api/types.js';
-import { missing, type Action, type Row, type Situation, type Values } from './situation.js';
+import type { Json } from '@atoll/api/types.js';
+import { isObject, missing } from '../entities/describe-change.js';
+import {
+  electionMillisMax,
+  travelling,
+  type Action,
+  type Row,
+  type Situation,
+  type Values,
+} from './situation.js';
 
 function fieldOf(values: Values, type: string, field: string): Json {
   return values.get(type)?.[field] ?? null;
 }
-
-const isObject = (value: Json): value is JsonObject =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 const products = ['cup', 'milk', 'tea'];
 const titled = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
@@ -88,7 +93,7 @@ const cart: Situation = {
           'The regions cannot reach each other. The customer goes on shopping on each device.'
         );
       case 'travelling':
-        return 'The regions are connected, and send each other the changes that they lack.';
+        return travelling;
       case 'equal':
         return (
           <>
@@ -161,7 +166,7 @@ const lastItem: Situation = {
           </>
         );
       case 'travelling':
-        return 'The regions are connected, and send each other the changes that they lack.';
+        return travelling;
       case 'equal':
         return (
           <>
@@ -249,7 +254,7 @@ const meeting: Situation = {
           'The regions cannot reach each other.'
         );
       case 'travelling':
-        return 'The regions are connected, and send each other the changes that they lack.';
+        return travelling;
       case 'equal':
         return this.decision?.(rows) === undefined ? (
           <>
@@ -368,9 +373,6 @@ const viewing: Situation = {
     }
   },
 };
-
-/** A new leader may have to be elected first. */
-const electionMillisMax = 8_000;
 
 function capture(client: string, maxWaitMillis = electionMillisMax): Action {
   return {
@@ -501,7 +503,7 @@ const threeRules: Situation = {
           'The regions cannot reach each other.'
         );
       case 'travelling':
-        return 'The regions are connected, and send each other the changes that they lack.';
+        return travelling;
       case 'equal':
         return (
           <>
@@ -514,9 +516,7 @@ const threeRules: Situation = {
 };
 
 /** In the order in which they are offered. */
-export const situations: readonly Situation[] = [
-  ...[travel, cart, lastItem, viewing, meeting, payment, threeRules],
-];
+const situations = [travel, cart, lastItem, viewing, meeting, payment, threeRules];
 
 /** What a newcomer sees first. */
 export const firstSituation = cart.path;

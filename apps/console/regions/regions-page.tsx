@@ -2,8 +2,9 @@ import { useEffect, useMemo } from 'preact/hooks';
 import { isSilent, type HealthProblem } from '@atoll/client/health.js';
 import type { LinkInfo, RecentLag } from '@atoll/client/admin.js';
 import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
-import { formatAge, formatCount } from '../format.js';
+import { formatAge, formatCount, formatList } from '../format.js';
 import { Scrolling } from '../scrolling.js';
+import { useIsLate } from '../use-is-late.js';
 import { MoveLeaders } from './move-leaders.js';
 import { Runbook } from './runbook.js';
 import { RegionsView } from './regions-view.js';
@@ -21,23 +22,20 @@ interface RegionsPageProps {
 export function RegionsPage({ regions, processes, pid, canOperate }: RegionsPageProps) {
   const view = useMemo(() => new RegionsView(regions), []);
   useEffect(() => () => view.close(), []);
-  const isFirst = view.answers.value.size + view.failures.value.size < regions.length;
+  const isLate = useIsLate();
+  if (view.awaited.value.length > 0 && !isLate) return <main class="wide" aria-busy="true" />;
   const problems = view.problems.value;
   const [worst, ...others] = problems;
   /** Whether no problem above has the same runbook. */
   const isNew = (problem: HealthProblem): boolean =>
     problems.find(({ runbook }) => runbook === problem.runbook) === problem;
-  if (isFirst) return <main class="wide" aria-busy="true" />;
+  const { headline, lead } = summarise(view);
   return (
     <main class="wide">
       <header class="title">
-        <div>
-          <h1>{worst?.text ?? 'All regions are healthy'}</h1>
-          <p class="lead" role="status">
-            {worst === undefined && 'Each region answers, and is in contact with all others.'}
-            {view.problems.value.some(({ isContact }) => isContact) &&
-              'The others go on. What is missing arrives when the contact returns.'}
-          </p>
+        <div role="status">
+          <h1>{headline}</h1>
+          <p class="lead">{lead}</p>
         </div>
         <time class="note">{new Date(view.atMillis.value).toISOString().slice(11, 19)} UTC</time>
       </header>
@@ -47,6 +45,7 @@ export function RegionsPage({ regions, processes, pid, canOperate }: RegionsPage
           {others.map((problem) => (
             <li key={problem.text}>
               {problem.text}
+              {problem.detail !== undefined && <p class="note">{problem.detail}</p>}
               {isNew(problem) && <Runbook name={problem.runbook} />}
             </li>
           ))}
@@ -71,34 +70,61 @@ export function RegionsPage({ regions, processes, pid, canOperate }: RegionsPage
   );
 }
 
+/** The worst problem, or that there is none. */
+function summarise({ regions, failures, problems, awaited, removed }: RegionsView): {
+  readonly headline: string;
+  readonly lead: string;
+} {
+  const [worst] = problems.value;
+  if (worst !== undefined) {
+    const goesOn = worst.isContact && failures.value.size < regions.length;
+    const lead = goesOn
+      ? 'The others go on. What is missing arrives when the contact returns.'
+      : worst.detail;
+    return { headline: worst.text, lead: lead ?? '' };
+  }
+  if (awaited.value.length > 0)
+    return { headline: `No answer yet from ${formatList(awaited.value)}`, lead: '' };
+  if (removed.value.length > 0) {
+    const lead = `An operator has removed ${formatList(removed.value)}. The others are in contact with each other.`;
+    return { headline: 'All remaining regions are healthy', lead };
+  }
+  return {
+    headline: 'All regions are healthy',
+    lead: 'Each region answers, and is in contact with all others.',
+  };
+}
+
 /** Rows are where changes arrive, columns where they come from. */
 function Links({ view }: { readonly view: RegionsView }) {
-  const { regions, answers, failures } = view;
+  const { answers, failures, removed } = view;
+  const regions = view.regions.filter((region) => !removed.value.includes(region));
+  const placeOf = (region: string): number => view.regions.indexOf(region);
   return (
     <Scrolling name="Links between regions">
       <table class="matrix">
         <thead>
           <tr>
             <th>Changes arrive</th>
-            {regions.map((region, index) => (
+            {regions.map((region) => (
               <th key={region}>
-                from <span class={`region region-${index}`}>{region}</span>
+                from <span class={`region region-${placeOf(region)}`}>{region}</span>
               </th>
             ))}
           </tr>
         </thead>
         <tbody>
-          {regions.map((region, index) => (
+          {regions.map((region) => (
             <tr key={region}>
               <th scope="row">
-                in <span class={`region region-${index}`}>{region}</span>
+                in <span class={`region region-${placeOf(region)}`}>{region}</span>
               </th>
               {regions.map((from) => {
                 if (from === region) return <td key={from} class="own" aria-label="the region itself" />;
                 const status = failures.value.has(region) ? undefined : answers.value.get(region);
                 const link = status?.links.find((one) => one.region === from);
                 const lag = status?.lags.find((one) => one.from === from);
-                return <LinkCell key={from} link={link} lag={lag} place={regions.indexOf(from)} />;
+                return <LinkCell key={from} link={link} lag={lag} place={placeOf(from)} />;
               })}
             </tr>
           ))}
@@ -164,7 +190,6 @@ function Delays({ lag: { history }, place }: Pick<LinkCellProps, 'place'> & { re
 const columns = ['State', 'Leads strong shards', 'Processes', 'Clock', 'Events that wait', 'In quarantine'];
 
 function Regions({ view }: { readonly view: RegionsView }) {
-  const { regions, answers, failures, atMillis } = view;
   return (
     <Scrolling name="State of the regions">
       <table class="stacked">
@@ -177,53 +202,50 @@ function Regions({ view }: { readonly view: RegionsView }) {
           </tr>
         </thead>
         <tbody>
-          {regions.map((region, index) => {
-            const failure = failures.value.get(region);
-            const status = answers.value.get(region);
-            const name = (
+          {view.regions.map((region, index) => (
+            <tr key={region} class={view.failures.value.has(region) ? 'old' : ''}>
               <th scope="row" class={`region region-${index}`}>
                 {region}
               </th>
-            );
-            if (status === undefined) {
-              return (
-                <tr key={region}>
-                  {name}
-                  <td class="bad" colSpan={6}>
-                    {failure?.reason}
-                  </td>
-                </tr>
-              );
-            }
-            const { topology, shards } = status;
-            const { ready, isolated, clock, pending, quarantined } = topology;
-            const state = isolated ? 'cannot reach its Kafka' : ready ? 'ready' : 'not ready';
-            const leads = shards.filter(({ leader }) => leader === region).length;
-            const cells: readonly (readonly [text: string, isBad: boolean])[] = [
-              failure === undefined
-                ? [state, state !== 'ready']
-                : [`no answer for ${formatAge(atMillis.value - failure.sinceMillis)}`, true],
-              [`${leads} of ${topology.shards}`, false],
-              [String(new Set(shards.map(({ owner }) => owner)).size), false],
-              [clock.isTrusted ? 'agrees' : 'wrong', !clock.isTrusted],
-              [String(pending), false],
-              [String(quarantined), quarantined > 0],
-            ];
-            return (
-              <tr key={region} class={failure === undefined ? '' : 'old'}>
-                {name}
-                {cells.map(([text, isBad], column) => (
-                  <td key={columns[column]} data-label={columns[column]} class={isBad ? 'bad' : ''}>
-                    {text}
-                  </td>
-                ))}
-              </tr>
-            );
-          })}
+              {cellsOf(view, region).map(([text, isBad], column, { length }) => (
+                <td
+                  key={columns[column]}
+                  data-label={columns[column]}
+                  class={isBad ? 'bad' : ''}
+                  colSpan={length === 1 ? columns.length : 1}
+                >
+                  {text}
+                </td>
+              ))}
+            </tr>
+          ))}
         </tbody>
       </table>
     </Scrolling>
   );
+}
+
+type Cell = readonly [text: string, isBad: boolean];
+
+/** A cell for each of `columns`, or only the state if nothing else is known. */
+function cellsOf({ answers, failures, removed, atMillis }: RegionsView, region: string): readonly Cell[] {
+  if (removed.value.includes(region)) return [['removed', false]];
+  const failure = failures.value.get(region);
+  const status = answers.value.get(region);
+  if (status === undefined) return [[failure?.reason ?? 'no answer yet', failure !== undefined]];
+  const { topology, shards } = status;
+  const { ready, isolated, clock, pending, quarantined } = topology;
+  const state = !ready ? 'not ready' : isolated ? 'cannot reach its Kafka' : 'ready';
+  return [
+    failure === undefined
+      ? [state, state !== 'ready']
+      : [`no answer for ${formatAge(atMillis.value - failure.sinceMillis)}`, true],
+    [shards === undefined ? 'unknown' : `${shards.led} of ${topology.shards}`, false],
+    [String(shards?.owners ?? 'unknown'), false],
+    [clock.isTrusted ? 'agrees' : 'wrong', !clock.isTrusted],
+    [formatCount(pending), false],
+    [formatCount(quarantined), quarantined > 0],
+  ];
 }
 
 function Addresses({ processes }: { readonly processes: readonly ProcessAddresses[] }) {

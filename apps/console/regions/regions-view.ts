@@ -1,44 +1,95 @@
 import { computed } from '@preact/signals';
-import type { LinkInfo, RecentLag, ShardInfo, Topology } from '@atoll/client/admin.js';
+import type { ShardsResponse, SloResponse } from '@atoll/api/admin-responses.js';
+import {
+  readLinks,
+  readMembers,
+  readTopology,
+  type LinkInfo,
+  type RecentLag,
+  type Topology,
+} from '@atoll/client/admin.js';
 import { noResponseOf, problemsOf, type HealthProblem } from '@atoll/client/health.js';
-import { readOf } from '../console-client.js';
+import { adminOf, readOf, RequestFailed } from '../console-client.js';
 import { RegionPoll } from '../region-poll.js';
 
 /** What one region said last about itself. */
 export interface RegionStatus {
   readonly topology: Topology;
   readonly links: readonly LinkInfo[];
-  readonly shards: readonly ShardInfo[];
   /** Of the links to this region. */
   readonly lags: readonly RecentLag[];
+  /** `undefined` while the database of the region does not respond. */
+  readonly shards: ShardCounts | undefined;
+}
+
+interface ShardCounts {
+  /** Strong shards that the region leads. */
+  readonly led: number;
+  /** Processes that own a shard. */
+  readonly owners: number;
 }
 
 const pauseMillis = 2_000;
 
+/** One request after another: a browser opens only six connections, and a silent region holds each one until its timeout. */
 async function readStatus(region: string): Promise<RegionStatus> {
-  const [topology, { links }, { shards }, { recentLagMillis: lags }] = await Promise.all([
-    readOf<Topology>(region, 'admin/topology'),
-    readOf<{ readonly links: readonly LinkInfo[] }>(region, 'admin/links'),
-    readOf<{ readonly shards: readonly ShardInfo[] }>(region, 'admin/shards'),
-    readOf<{ readonly recentLagMillis: readonly RecentLag[] }>(region, 'admin/slo'),
-  ]);
-  return { topology, links, shards, lags };
+  const topology = await readTopology(adminOf(region));
+  const links = await readLinks(adminOf(region));
+  const { recentLagMillis: lags } = await readOf<SloResponse>(region, 'admin/slo');
+  return { topology, links, lags, shards: await countShards(region) };
+}
+
+async function countShards(region: string): Promise<ShardCounts | undefined> {
+  try {
+    const { shards } = await readOf<ShardsResponse>(region, 'admin/shards');
+    // `shards` names the leaders only of the shards of the process that responds.
+    const members = await readMembers(adminOf(region));
+    const owned = shards.filter(({ leaseRemainingMillis }) => leaseRemainingMillis > 0);
+    return {
+      led: members.shards.filter(({ leader }) => leader === region).length,
+      owners: new Set(owned.map(({ owner }) => owner)).size,
+    };
+  } catch (error) {
+    if (error instanceof RequestFailed) return undefined;
+    throw error;
+  }
 }
 
 /** The state of all regions, as each describes itself. */
 export class RegionsView extends RegionPoll<RegionStatus> {
+  /** Of the regions that answer now. */
+  private readonly statuses = computed(() =>
+    this.regions.flatMap((region) =>
+      this.failures.value.has(region) ? [] : (this.answers.value.get(region) ?? []),
+    ),
+  );
+
+  /** Regions that an operator has removed in all others that run. */
+  readonly removed = computed(() => {
+    const running = this.statuses.value.filter(({ topology }) => topology.owned.length > 0);
+    return this.regions.filter((region) => {
+      const toIt = running.flatMap(({ links }) => links.filter((link) => link.region === region));
+      return toIt.length > 0 && toIt.every(({ removed }) => removed);
+    });
+  });
+
   /** Like those of `atoll status` and the drills, the worst first. */
   readonly problems = computed<readonly HealthProblem[]>(() => {
     const failures = this.failures.value;
-    const found = this.regions.flatMap((region) => {
-      const status = this.answers.value.get(region);
-      if (failures.has(region) || status === undefined) return [];
-      // That a silent region sends no heartbeats either is no further problem.
-      const links = status.links.filter((link) => !failures.has(link.region));
-      return problemsOf(status.topology, links);
-    });
-    const all = [...[...failures.keys()].map(noResponseOf), ...found];
-    return all.toSorted((a, b) => Number(a.isContact) - Number(b.isContact));
+    const statuses = this.statuses.value;
+    const stopped = statuses.filter(({ topology }) => !topology.ready && topology.owned.length === 0);
+    // That these regions send no heartbeats is no further problem.
+    const down = new Set([...failures.keys(), ...stopped.map(({ topology }) => topology.region)]);
+    const silent = [...failures]
+      .filter(([region]) => !this.removed.value.includes(region))
+      .map(([region, { reason }]) => ({ ...noResponseOf(region), detail: reason }));
+    const reported = statuses.flatMap(({ topology, links }) =>
+      problemsOf(
+        topology,
+        links.filter(({ region }) => !down.has(region)),
+      ),
+    );
+    return [...silent, ...reported].toSorted((a, b) => Number(a.isContact) - Number(b.isContact));
   });
 
   constructor(regions: readonly string[]) {

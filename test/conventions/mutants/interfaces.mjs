@@ -8,7 +8,7 @@ export const interfaceMutants = [
     name: 'console: a late response replaces a newer one',
     rule: 'api',
     file: 'apps/console/newest-responses.ts',
-    find: 'if (number < this.accepted) return false;',
+    find: 'if (number < (this.accepted.get(subject) ?? 0)) return false;',
     replace: '',
     caughtBy: unit('apps/console/entities/entity-view.spec.ts', 'keeps the newer of two responses'),
   },
