@@ -5,7 +5,7 @@ import { root } from './node.mjs';
 
 /** Scripts and styles together, as a browser receives them. */
 const bytesMax = 60 * 1024;
-/** All runbooks, which a page loads when it shows one. */
+/** The runbooks, which a page loads when it shows one. */
 const runbookBytesMax = 10 * 1024;
 
 /** Bundles the compiled pages of the console to where the program `atoll` serves them. */
@@ -17,20 +17,25 @@ export async function buildPages() {
   await bundle.write({ file: join(to, 'console.js'), codeSplitting: false, minify: true });
   await bundle.close();
   for (const file of ['index.html', 'console.css']) await cp(join(from, file), join(to, file));
-  await writeFile(join(to, 'runbooks.json'), JSON.stringify(await readRunbooks()));
+  const runbooks = await readRunbooks(await readFile(join(to, 'console.js'), 'utf8'));
+  await writeFile(join(to, 'runbooks.json'), JSON.stringify(runbooks));
   await checkSize(to, ['console.js', 'console.css'], bytesMax);
   await checkSize(to, ['runbooks.json'], runbookBytesMax);
 }
 
-/** The text of each runbook, by the name of its file without `.md`. */
-async function readRunbooks() {
+/** The text of each runbook that the script names, or that one of these links to, by the name of its file without `.md`. */
+async function readRunbooks(script) {
   const folder = join(root, 'docs', 'runbooks');
-  const names = (await readdir(folder)).filter((name) => name !== 'README.md').sort();
-  const texts = names.map(async (name) => [
-    basename(name, '.md'),
-    await readFile(join(folder, name), 'utf8'),
-  ]);
-  return Object.fromEntries(await Promise.all(texts));
+  const all = (await readdir(folder))
+    .map((file) => basename(file, '.md'))
+    .filter((name) => name !== 'README');
+  const needed = new Set(all.sort().filter((name) => script.includes(name)));
+  const texts = {};
+  for (const name of needed) {
+    texts[name] = await readFile(join(folder, `${name}.md`), 'utf8');
+    for (const other of all) if (texts[name].includes(`(${other}.md`)) needed.add(other);
+  }
+  return texts;
 }
 
 async function checkSize(folder, files, max) {
