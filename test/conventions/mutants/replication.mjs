@@ -342,8 +342,8 @@ export const replicationMutants = [
     name: 'a relayed heartbeat does not count as contact with its region',
     rule: '§6',
     file: 'libs/engine/anti-entropy/anti-entropy.ts',
-    find: 'else {\n      peerTracker.received(heartbeat);',
-    replace: 'else {',
+    find: 'return this.accept(heartbeat);',
+    replace: 'return (this.parts.agreement.heartbeatReceived(heartbeat), this.process(heartbeat));',
     caughtBy: engine('anti-entropy/two-processes.spec.ts', 'although only one process receives heartbeats'),
   },
   {
