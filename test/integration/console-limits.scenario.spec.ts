@@ -3,6 +3,7 @@ import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import type { BatchChange, FieldOperation } from '@atoll/api/types.js';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
+import { AtollError } from '@atoll/client/errors.js';
 import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
@@ -74,6 +75,7 @@ async function writeMany(
   operation: FieldOperation,
 ): Promise<void> {
   const client = clients.get(region);
+  if (client === undefined) throw new Error(`there is no region ${region}`);
   let next = 0;
   const write = async (): Promise<void> => {
     while (next < count) {
@@ -83,9 +85,14 @@ async function writeMany(
         ...{ type: 'cart', id: idOf(start + index), operations: [operation] },
         mutationId: randomUUID(),
       }));
-      // A busy region refuses changes, which can be sent again.
+      // A busy region refuses changes or whole batches, which can be sent again.
       for (let left = changes; left.length > 0;) {
-        const { outcomes } = (await client?.batch(left)) ?? { outcomes: [] };
+        const response = await client.batch(left).catch((error: unknown) => {
+          if (error instanceof AtollError && error.code === 'overloaded') return undefined;
+          throw error;
+        });
+        if (response === undefined) continue;
+        const { outcomes } = response;
         const failed = outcomes.flatMap((outcome) => (outcome.ok ? [] : [outcome.error]));
         expect(failed.filter(({ retryable }) => !retryable)).toEqual([]);
         left = left.filter((_change, index) => outcomes[index]?.ok === false);
