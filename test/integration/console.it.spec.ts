@@ -458,16 +458,14 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
   const memory = await MemoryApiServers.started([{ role: 'observe', name: 'on call', token }]);
   onTestFinished(() => memory.stop());
   const [us, eu] = [await memory.listen('us'), await memory.listen('eu')];
-  await memory
-    .at('us')
-    .process.submit(
-      {
-        entity: { type: 'cart', id: '1' },
-        kind: 'update',
-        operations: [{ field: 'coupon', op: 'set', value: 'A' }],
-      },
-      { maxWaitMillis: 1_000 },
-    );
+  await memory.at('us').process.submit(
+    {
+      entity: { type: 'cart', id: '1' },
+      kind: 'update',
+      operations: [{ field: 'coupon', op: 'set', value: 'A' }],
+    },
+    { maxWaitMillis: 1_000 },
+  );
   const program = spawn(process.execPath, ['apps/cli/bin/atoll.js', 'console', '--port', '0'], {
     cwd: repositoryRoot,
     env: { ...process.env, ATOLL_ENDPOINTS: `us=${us.base};eu=${eu.base}`, ATOLL_TOKEN: token },
