@@ -1,5 +1,6 @@
 import { encodeVector, seqOf } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
@@ -195,6 +196,6 @@ export function renewalsInRecord(
   const text = proof && auth.verify(identity.region, value, proof) ? hashing.fromUtf8(value) : undefined;
   // The region signs other texts with the same key.
   if (text?.startsWith('{') !== true) return 0;
-  const { actor, renewals = 0 } = JSON.parse(text) as { readonly actor: string; readonly renewals?: number };
+  const { actor, renewals = 0 } = parseJson(text) as { readonly actor: string; readonly renewals?: number };
   return actor === identity.actor ? renewals : 0;
 }
