@@ -472,13 +472,14 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   onTestFinished(() => void program.kill());
-  const [url = ''] = String(await once(program.stdout, 'data')).split('\n');
+  const [withKey = ''] = String(await once(program.stdout, 'data')).split('\n');
+  const url = new URL(withKey).origin;
 
   const paths = new Set<string>();
   page.on('request', (request) => {
     if (request.method() === 'GET' && !request.url().includes('/api/changes')) paths.add(request.url());
   });
-  await page.goto(url);
+  await page.goto(withKey);
   await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
   expect(await page.getByRole('button', { name: 'Move leaders…' }).count()).toBe(0);
   await page.goto(`${url}/entities/cart/1`);
@@ -487,8 +488,9 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
   expect(browser.errors).toEqual([]);
   expect(paths).toContain(`${url}/console.js`);
   for (const path of paths) {
-    const response = await fetch(path);
-    expect(`${JSON.stringify([...response.headers])}${await response.text()}`, path).not.toContain(token);
+    const response = await page.request.get(path);
+    expect(response.status(), path).not.toBe(401);
+    expect(`${JSON.stringify(response.headers())}${await response.text()}`, path).not.toContain(token);
   }
 
   const other = await serveOther((_request, response) =>
@@ -503,7 +505,7 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
     const record = ({ statusCode }: { readonly statusCode: number }): number => statuses.push(statusCode);
     const count = statuses.length;
     session.on('Network.responseReceivedExtraInfo', record);
-    for (const options of [{}, { mode: 'no-cors' }]) {
+    for (const options of ['cors', 'no-cors'].map((mode) => ({ mode, credentials: 'include' }))) {
       const request = `fetch('${url}/api/regions/us/v1/entities/cart/1', ${JSON.stringify(options)})`;
       expect(await page.evaluate(`${request}.then(() => 'read', () => 'failed')`)).toBe('failed');
     }

@@ -91,10 +91,7 @@ const unreadBytesMax = 1024 * 1024;
 /** Serves the pages of the console on the loopback address, and forwards their requests to the regions. */
 export async function serveConsole(options: ConsoleOptions): Promise<ConsoleServer> {
   const requests = new ConsoleRequests(options);
-  const { key } = options;
-  const server = createServer((request, response) => {
-    if (key === undefined || checkKey(key, request, response)) void requests.respond(request, response);
-  });
+  const server = createServer((request, response) => void requests.respond(request, response));
   server.listen(options.port, '127.0.0.1');
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
@@ -158,6 +155,8 @@ class ConsoleRequests {
     const isPage = api !== 'api';
     const foreign = findForeignOrigin(request, { isPage });
     if (foreign !== undefined) throw new Refusal(403, 'permission_denied', foreign);
+    const { key } = this.options;
+    if (key !== undefined && !checkKey(key, request, response)) return;
     if (isPage) return this.sendFile(method, pathname.slice(1), response);
     if (name === 'regions') return this.forward(request, region, `/${rest.join('/')}${search}`, response);
     switch (`${method} ${name}`) {
