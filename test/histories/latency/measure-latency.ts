@@ -35,7 +35,7 @@ export interface LatencyPlan {
   readonly matrix: DelayMatrix;
   /** Measurements per operation and region. */
   readonly samples: number;
-  /** Rounds before the measurements. */
+  /** Rounds before the measurements. In them, all operations run at the same time. */
   readonly warmUps: number;
   /** Region that leads the measured strong shards. */
   readonly leader: string;
@@ -115,17 +115,23 @@ async function measureRegion(
   const { samples, warmUps } = plan;
   const prepared = await Promise.all(measured.map((one) => prepare(client, one, plan)));
   const millis = measured.map((): number[] => []);
-  for (let round = -warmUps; round < samples; round += 1) {
+  await Promise.all(measured.map(({ run }, index) => warmUp(() => run(prepared[index] as Target), warmUps)));
+  for (let round = 0; round < samples; round += 1) {
     for (const [index, { run }] of measured.entries()) {
       const startedAt = performance.now();
       await run(prepared[index] as Target);
-      if (round >= 0) millis[index]?.push(performance.now() - startedAt);
+      millis[index]?.push(performance.now() - startedAt);
     }
   }
   const { region } = client;
   return measured.map(({ operation, roundTrips }, index) => ({
     ...{ operation, region, roundTripMillis: roundTrips(region), millis: percentilesOf(millis[index] ?? []) },
   }));
+}
+
+/** Code that Node has not compiled yet adds tens of milliseconds on a slow machine. */
+async function warmUp(run: () => Promise<unknown>, rounds: number): Promise<void> {
+  for (let round = 0; round < rounds; round += 1) await Promise.all([run(), run(), run()]);
 }
 
 /** Creates the operation's own entity. For a strong one it makes `leader` the leader of the shard. */

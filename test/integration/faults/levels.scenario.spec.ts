@@ -21,7 +21,8 @@ const regions = ['us', 'eu', 'ap'] as const;
 const leader = 'us';
 /** Clients in the leader's region and in another one. */
 const plan = {
-  ...sized({ short: { samples: 6, warmUps: 2 }, full: { samples: 20, warmUps: 5 } }),
+  ...sized({ short: { samples: 6 }, full: { samples: 20 } }),
+  warmUps: 20,
   ...{ leader, regions: [leader, 'eu'], onlyRemote: true },
 };
 /** Other load on the machine only adds to a latency. So the lowest median of several measurements counts. */
