@@ -138,7 +138,7 @@ describe('a release in one region', () => {
     });
   });
 
-  it('can be taken back before the others have heard of it', async () => {
+  it('can be taken back before the others have received it', async () => {
     world.links.isolate('us', regions);
     await deploy('us', next);
     await write('us', ...operationsOfUs);
