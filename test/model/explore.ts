@@ -1,5 +1,17 @@
-import type { Step, StrongModel } from './strong-model.js';
-import { all, databaseOf, mostOf, newActor, type Restore, type State } from './strong-state.js';
+/** A transition to another state. */
+export interface Step<State> {
+  readonly name: string;
+  readonly to: State;
+  /** The guarantee that the step violates. */
+  readonly violation?: string;
+}
+
+export interface Model<State> {
+  /** All transitions that are possible in a state. */
+  steps(state: State): readonly Step<State>[];
+  /** For a search from `start`: a function that gives equivalent states the same key. */
+  keysFrom(start: State): (state: State) => string;
+}
 
 export interface Exploration {
   /** Number of different states. */
@@ -16,12 +28,12 @@ export interface Exploration {
  *
  * @throws RangeError if there are more than `statesMax` states
  */
-export function explore(model: StrongModel, start: State, statesMax: number): Exploration {
-  const isSymmetric = keyAs(start, identity) === keyAs(start, swapped);
+export function explore<State>(model: Model<State>, start: State, statesMax: number): Exploration {
+  const keyOf = model.keysFrom(start);
   const seen = new NumberSet();
   const parents: number[] = [-1];
   const names: string[] = [''];
-  seen.add(hashOf(keyOf(start, isSymmetric)));
+  seen.add(hashOf(keyOf(start)));
   let layer: { readonly state: State; readonly at: number }[] = [{ state: start, at: 0 }];
   while (layer.length > 0) {
     const next: typeof layer = [];
@@ -30,7 +42,7 @@ export function explore(model: StrongModel, start: State, statesMax: number): Ex
         const { violation } = step;
         if (violation !== undefined)
           return { states: parents.length, counterexample: { violation, trace: traceTo(at, step) } };
-        if (!seen.add(hashOf(keyOf(step.to, isSymmetric)))) continue;
+        if (!seen.add(hashOf(keyOf(step.to)))) continue;
         parents.push(at);
         names.push(step.name);
         if (parents.length > statesMax) throw new RangeError(`more than ${statesMax} states`);
@@ -41,75 +53,20 @@ export function explore(model: StrongModel, start: State, statesMax: number): Ex
   }
   return { states: parents.length };
 
-  function traceTo(at: number, last: Step): readonly string[] {
+  function traceTo(at: number, last: Step<State>): readonly string[] {
     const trace = [last.name];
     for (let index = at; index > 0; index = parents[index] ?? 0) trace.unshift(names[index] ?? '');
     return trace;
   }
 }
 
-/** With `swap`, a state and its mirror image have the same key, so that only one of them is explored. */
-function keyOf(state: State, swap: boolean): string {
-  const key = keyAs(state, identity);
-  if (!swap) return key;
-  const other = keyAs(state, swapped);
-  return other < key ? other : key;
-}
-
-const identity = [0, 1, 2] as const;
-/** us is special as the first leader. eu and ap can be swapped. */
-const swapped = [0, 2, 1] as const;
-
-function keyAs(state: State, order: readonly number[]): string {
-  const by = <T>(list: readonly T[]): readonly T[] =>
-    [...order, newActor].flatMap((at) => list.slice(at, at + 1));
-  const streams = by(state.streams).map((stream) =>
-    stream
-      .map((entry) => {
-        if (entry.kind === 'eventual') return 'e';
-        if (entry.kind === 'write') return `w${entry.epoch}${entry.id}`;
-        const { epoch, previousEpoch: previous, previousSeq: close } = entry.termStart;
-        return `o${epoch.counter}${previous.counter}${close}`;
-      })
-      .join(''),
-  );
-  const candidates = by(state.candidates).map((one) =>
-    one
-      ? `${one.epoch}${by(one.promises)
-          .map((given) => (given ? `${given.epoch.counter}:${given.seq}` : '-'))
-          .join('')}`
-      : '',
-  );
-  const { read } = state;
-  const reading = typeof read === 'object' ? `${order[read.at]}${read.epoch}${read.mustShow}` : read;
-  return [
-    streams.join('/'),
-    by(state.stored)
-      .map((row) => by(row).join(''))
-      .join(''),
-    by(state.promised).join(''),
-    candidates.join('/'),
-    by(state.acks)
-      .map((row) => row.join(''))
-      .join(''),
-    state.decided.join(''),
-    state.log.join(''),
-    state.acknowledged,
-    reading,
-    state.restore ? restoreKey(state, state.restore, by) : '',
-  ].join('|');
-}
-
-function restoreKey(
-  state: State,
-  { at, accepted, required, hasJoined }: Restore,
-  by: <T>(list: readonly T[]) => readonly T[],
-): string {
-  const roles = by(all.map((region) => (region === at ? 'x' : accepted[region] ? '+' : '-'))).join('');
-  if (hasJoined) return roles;
-  // What the region has already makes no difference.
-  const { promised, stored } = mostOf(required, databaseOf(state, at));
-  return `${roles}${promised}${by(stored).join('')}`;
+/** The state after the steps with these names. @throws RangeError if one of them is not possible */
+export function follow<State>(model: Model<State>, start: State, names: readonly string[]): State {
+  return names.reduce((state, name) => {
+    const step = model.steps(state).find((one) => one.name === name);
+    if (!step) throw new RangeError(`not possible: ${name}`);
+    return step.to;
+  }, start);
 }
 
 /**

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { explore } from './explore.js';
+import { explore, follow } from './explore.js';
 import { StrongModel } from './strong-model.js';
 import { growing, protocolRules, restoring, shrinking, wrongRules } from './strong-rules.js';
 import type { Bounds } from './strong-state.js';
@@ -43,7 +43,10 @@ describe('a change of the membership', () => {
 describe('a region whose database is restored', () => {
   it('can return to every earlier log and promise, also to an empty database', () => {
     const model = new StrongModel(protocolRules, restoring);
-    const state = model.after(['us executes write 0 in epoch 1', 'us promises 2 to us']);
+    const state = follow(model, model.withFirstLeader(), [
+      'us executes write 0 in epoch 1',
+      'us promises 2 to us',
+    ]);
     const restored = model.steps(state).filter(({ name }) => name.startsWith('us is restored'));
     const databases = restored.map(({ to }) => `seq ${to.stored[0]?.[0]}, promise ${to.promised[0]}`);
     expect(databases).toEqual([
@@ -65,7 +68,11 @@ describe('the model finds a counterexample if', () => {
     '$name',
     ({ rules, name, bounds = whole, reads = false, after = [] }) => {
       const model = new StrongModel(rules, { ...bounds, reads });
-      const { counterexample, states } = explore(model, model.after(after), statesMax);
+      const { counterexample, states } = explore(
+        model,
+        follow(model, model.withFirstLeader(), after),
+        statesMax,
+      );
       expect(counterexample, `none in ${states} states`).toBeDefined();
       if (isFullSize)
         process.stdout.write(

@@ -2,6 +2,8 @@ import { formatEpoch, noEpoch } from '@atoll/core/consensus/epoch.js';
 import { membershipOf, type Memberships } from '@atoll/core/consensus/membership.js';
 import type { Ack } from '@atoll/core/consensus/promises.js';
 import { createTermStart, type TermStart, type Position } from '@atoll/core/consensus/strong-log.js';
+import type { Model, Step as StepTo } from './explore.js';
+import { keysFrom } from './strong-keys.js';
 import type { StrongRules } from './strong-rules.js';
 import {
   actorOf,
@@ -33,20 +35,15 @@ import {
   type State,
 } from './strong-state.js';
 
-/** A transition to another state. */
-export interface Step {
-  readonly name: string;
-  readonly to: State;
-  /** The guarantee that the step violates. */
-  readonly violation?: string;
-}
+type Step = StepTo<State>;
 
 /**
  * The protocol of strong shards (PROTOCOL §8) as a state machine: three regions with their streams, promises and acks,
  * and one read. A message can be received at any time after it was sent, or never. So delay, loss and repetition need
  * no steps of their own.
  */
-export class StrongModel {
+export class StrongModel implements Model<State> {
+  readonly keysFrom = keysFrom;
   private readonly epochs: readonly number[];
   private readonly known: Memberships;
 
@@ -83,16 +80,6 @@ export class StrongModel {
     return all.reduce<State>((state, region) => this.withAck(state, region), one);
   }
 
-  /** The state after these steps of the first leader's shard. @throws RangeError if one of them is not possible */
-  after(names: readonly string[]): State {
-    return names.reduce((state, name) => {
-      const step = this.steps(state).find((one) => one.name === name);
-      if (!step) throw new RangeError(`not possible: ${name}`);
-      return step.to;
-    }, this.withFirstLeader());
-  }
-
-  /** All transitions that are possible in a state. */
   steps(state: State): readonly Step[] {
     const steps: Step[] = [];
     for (const region of all) {
