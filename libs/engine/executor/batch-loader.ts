@@ -1,5 +1,11 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
-import { includes, meet, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  covers,
+  emptyVector,
+  includes,
+  meet,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { emptyEntity } from '@atoll/core/entity/entity-state.js';
@@ -55,6 +61,9 @@ const unappliedEventsMax = 64;
 /** Mutation records that are read at once: after each load the batch is decided again. */
 const mutationRecordsMax = 512;
 
+/** Events per entity and actor that are read before a decision asks for them. */
+const eventsAheadMax = 64;
+
 /** Reads what a batch needs from the log: one round trip before the decision, and more only for concurrent events. */
 export class BatchLoader {
   constructor(
@@ -75,8 +84,8 @@ export class BatchLoader {
         for (const subject of subjects)
           wanted.push({ data: of, subject, isNew: isSurelyNew(state, item, subject) });
         if (item.kind === 'replay')
-          for (const subject of this.bufferedOf(state, item.entity))
-            wanted.push({ data: of, subject, isNew: false });
+          for (const event of this.bufferedOf(state, item.entity))
+            wanted.push({ data: of, subject: subjectOf(event), isNew: false });
       }
     }
     await this.loadSubjects(wanted);
@@ -91,12 +100,10 @@ export class BatchLoader {
   }
 
   /** The unapplied events of an entity that are in memory. */
-  private bufferedOf(state: ShardState, entity: EntityRef): readonly Subject[] {
-    const key = entityKey(entity);
-    return [...state.unapplied.ofEntity(key)].flatMap(({ dot }) => {
-      const buffered = this.parts.bufferedEvents.get(state.shard, dot);
-      return buffered ? [{ key, entity, mutationId: buffered.event.mutation.id }] : [];
-    });
+  private bufferedOf(state: ShardState, entity: EntityRef): readonly Event[] {
+    return [...state.unapplied.ofEntity(entityKey(entity))].flatMap(
+      ({ dot }) => this.parts.bufferedEvents.get(state.shard, dot)?.event ?? [],
+    );
   }
 
   contextFor(shard: ShardState, data: BatchData): BatchContext {
@@ -182,6 +189,43 @@ export class BatchLoader {
     data.addTail(key, above, applied);
   }
 
+  /**
+   * Loads what the items of a batch will probably need for entities that were not in memory: their conflicts, and the events that
+   * are concurrent with received ones. After a long partition that concerns nearly every item.
+   *
+   * @throws LogUnavailable
+   */
+  async loadAhead({ items, queues }: ShardWork, { data, stable }: BatchContext): Promise<void> {
+    const { log, telemetry } = this.context;
+    for (const { key, entity } of items.flatMap(subjectsOf)) {
+      const cached = data.entity(key);
+      if (cached?.state.conflicts && !cached.conflicts && !data.conflicts(key, stable))
+        data.addConflicts(key, { above: stable, conflicts: await log.trackedConflicts(entity, stable) });
+    }
+    const received = items.flatMap((item) => this.receivedBy(queues.state, item));
+    for (const [key, events] of Map.groupBy(received, ({ entity }) => entityKey(entity))) {
+      const cached = data.entity(key);
+      if (!cached || data.tailAbove(key)) continue;
+      const known = events.reduce((least, { context }) => meet(least, context), cached.tailAbove);
+      if (covers(known, cached.tailAbove)) continue;
+      // The other side of a conflict can need earlier events.
+      const above = cached.state.events < eventsAheadMax ? emptyVector : known;
+      const stored = await log.entityEvents(cached.entity, cached.shard, above, eventsAheadMax);
+      telemetry.count('rebuild_events_read_total', { type: cached.entity.type }, stored.length);
+      const applied = appliedOf(
+        stored.map(({ event }) => event),
+        cached.state.seen,
+      );
+      if (stored.length < eventsAheadMax && !hasUnreadable(applied)) data.addTail(key, above, applied);
+    }
+  }
+
+  /** The events of other regions that an item may apply. */
+  private receivedBy(state: ShardState, item: Work): readonly Event[] {
+    if (item.kind === 'replay') return this.bufferedOf(state, item.entity);
+    return item.kind === 'event' ? eventsOf(item).map(({ event }) => event) : [];
+  }
+
   /** The first pending events of each stream whose mutation records are not loaded. The batch will probably apply them next. */
   private nextPending(shard: ShardState, data: BatchData): readonly Event[] {
     const next: Event[] = [];
@@ -248,9 +292,9 @@ export class BatchLoader {
       ),
     );
     for (const entity of entities.values()) {
-      for (const { mutationId } of this.bufferedOf(queues.state, entity)) {
+      for (const { mutation } of this.bufferedOf(queues.state, entity)) {
         if (ids.size === mutationRecordsMax) return [...ids];
-        if (mutationId && !data.mutations(mutationId)) ids.add(mutationId);
+        if (mutation.id && !data.mutations(mutation.id)) ids.add(mutation.id);
       }
     }
     return [...ids];

@@ -1,10 +1,11 @@
-import { expect, it, vi } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { ConflictIndex } from '@atoll/core/conflicts/conflict-index.js';
 import { counter, lastWriterWins, multiValue } from '@atoll/core/crdt/policies.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { BatchLoader } from './batch-loader.js';
 import type { Command } from '../ports/service.js';
 
 const wait = { maxWaitMillis: 60_000 };
@@ -65,6 +66,31 @@ it('reads no history for a write whose client had read a very old version', asyn
   expect(eventsRead(world) - before).toBe(0);
   for (const { conflicts } of world.databases.values())
     expect([...conflicts.values()].map(({ field }) => field)).toEqual(['draft']);
+});
+
+it('does not decide a batch again for each conflict of entities that are not in memory', async () => {
+  const pair = ['us', 'eu'];
+  const world = await MemoryWorld.started({ regions: pair, shards: 1, types, limits: { cacheBytesMax: 1 } });
+  const ids = Array.from({ length: 300 }, (_, index) => `${index}`);
+  const writeAll = (region: string): Promise<unknown> => {
+    const commands = ids.map((id) => set('title', region, { entity: { ...entity, id } }));
+    return world.run(Promise.all(commands.map((command) => world.region(region).submit(command, wait))));
+  };
+  await writeAll('us');
+  await world.converged();
+  world.links.isolate('us', ['eu']);
+  for (const region of pair) await writeAll(region);
+  const loads = vi.spyOn(BatchLoader.prototype, 'loadMissing');
+  onTestFinished(() => loads.mockRestore());
+  world.links.healAll();
+  await world.converged();
+  for (const { conflicts } of world.databases.values()) expect(conflicts.size).toBe(ids.length);
+  expect(loads.mock.calls.length, 'to find the conflicts').toBeLessThan(50);
+
+  loads.mockClear();
+  await writeAll('us');
+  await world.converged();
+  expect(loads.mock.calls.length, 'to resolve them').toBeLessThan(50);
 });
 
 /** The conflicts of a region, as all regions must have them. */

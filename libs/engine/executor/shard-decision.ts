@@ -7,6 +7,9 @@ import type { BatchLoader } from './batch-loader.js';
 import type { ShardWork } from './take-batch.js';
 import type { CommandWork, TaskWork } from './work-items.js';
 
+/** After so many loads, the decision probably lacks something for most of its items, and would be repeated for each of them. */
+const singleLoadsMax = 8;
+
 /** The decision of a batch about one shard. When a step lacks data, it is loaded, and all steps are repeated. */
 export class ShardDecision {
   readonly decisions = new Map<CommandWork, CommandDecision>();
@@ -15,6 +18,7 @@ export class ShardDecision {
   private current: ShardBatch;
   /** Number of steps that `current` has taken. */
   private taken = 0;
+  private loads = 0;
 
   constructor(
     readonly work: ShardWork,
@@ -68,6 +72,8 @@ export class ShardDecision {
       } catch (error) {
         if (!(error instanceof Missing)) throw error;
         await this.loader.loadMissing(this.work, this.context.data, error.need);
+        this.loads += 1;
+        if (this.loads === singleLoadsMax) await this.loader.loadAhead(this.work, this.context);
         this.current = new ShardBatch(this.work.queues.state, this.context);
         this.taken = 0;
       }

@@ -3,6 +3,14 @@ import { core, engine, simulation } from './caught-by.mjs';
 /** Planted bugs in shard ownership, batches, events, conflicts, retries and anti-entropy. */
 export const replicationMutants = [
   {
+    name: 'a batch is decided again for each conflict of an entity that is not in memory',
+    rule: '§2',
+    file: 'libs/engine/executor/shard-decision.ts',
+    find: 'const singleLoadsMax = 8;',
+    replace: 'const singleLoadsMax = 0;',
+    caughtBy: engine('executor/long-conflicts.spec.ts', 'does not decide a batch again for each conflict'),
+  },
+  {
     name: 'a fenced batch counts as committed',
     rule: '§1',
     file: 'libs/engine/executor/executor.ts',
