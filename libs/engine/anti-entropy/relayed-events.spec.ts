@@ -54,7 +54,7 @@ describe('events that a third region passes on', () => {
     for (let by = 2; by < 7; by += 1)
       await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', by), wait));
     await world.clock.until(() => world.storedOf('eu', 'us', 'likes', 'a') === 5, 'eu stores the events');
-    // As after a crash of eu between two parts of a range that it had fetched.
+    // As after eu has stored only the first part of a range, and later fetched the rest.
     const stored = world.databases.get('eu')?.shard(shard).events.get('us~1') ?? [];
     for (const record of stored.slice(0, -1)) delete (record as { proof?: Uint8Array }).proof;
     world.links.rejoin('ap', ['eu']);

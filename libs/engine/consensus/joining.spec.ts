@@ -2,25 +2,18 @@ import { describe, expect, it } from 'vitest';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import type { OperatingError } from '@atoll/core/errors.js';
+import { LogUnavailable } from '../ports/event-log.js';
 import type { WriteOutcome } from '../ports/service.js';
 import { decodeResponse, encodeRequest } from '../protocol/messages.js';
 
 const regions = ['us', 'eu', 'ap'];
 const types = new Map([...likes, ['seat', strongType('seat')]]);
-const maxWaitMillis = 1_000;
 
 const started = (more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> =>
   MemoryWorld.started({ regions, shards: 2, types, ...more });
-
-const like = (world: MemoryWorld, region: string, id = 'a'): Promise<WriteOutcome> =>
-  world.run(world.region(region).submit(world.incrementCommand('likes', id, 1), { maxWaitMillis }));
-
-async function likesIn(world: MemoryWorld, region: string, id = 'a'): Promise<unknown> {
-  const read = world.region(region).read({ type: 'likes', id }, { maxWaitMillis });
-  return (await world.run(read)).value?.['count'];
-}
 
 const book = (world: MemoryWorld, region: string, state: string): Promise<WriteOutcome> =>
   world.run(
@@ -40,16 +33,6 @@ async function seatIn(world: MemoryWorld, region: string): Promise<unknown> {
     .read({ type: 'seat', id: '1' }, { maxWaitMillis: 20_000, level: { kind: 'strong' } });
   return (await world.run(read)).value?.['state'];
 }
-
-const snapshotOf = (world: MemoryWorld, region: string): MemoryDatabase =>
-  world.databases.get(region)!.copy();
-
-/** What `atoll region join` does after the volume was restored. */
-const returnTo = (world: MemoryWorld, snapshot: MemoryDatabase, next = 2): Promise<void> => {
-  const { region } = snapshot.identity;
-  const earlier = Array.from({ length: next - 1 }, (_, index) => `${region}~${index + 1}`);
-  return world.restore(region, snapshot.withActor(`${region}~${next}`, earlier));
-};
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
   world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`);
@@ -189,6 +172,32 @@ it('has again what only the Kafka cluster of its region has', async () => {
   await joined(world, 'eu');
   await world.converged();
   for (const region of regions) expect(await likesIn(world, region)).toBe(6);
+});
+
+it('has again what another region had begun to store when its process failed', async () => {
+  const world = await started({ types: likes, limits: { batchItemsMax: 2 } });
+  await world.clock.advance(1_000);
+  const snapshot = snapshotOf(world, 'eu');
+  for (const region of regions) world.loseRecordsTo(region, true);
+  world.links.isolate('eu', ['us', 'ap']);
+  for (let count = 0; count < 5; count += 1) await like(world, 'eu');
+  const stored = (): number => world.storedOf('us', 'eu', 'likes', 'a');
+  const database = world.databases.get('us')!;
+  const commit = database.commit.bind(database);
+  database.commit = (...parts) => {
+    if (stored() > 0) throw new LogUnavailable('the database is away');
+    return commit(...parts);
+  };
+  world.links.rejoin('eu', ['us']);
+  await world.clock.until(() => stored() > 0, 'us stores the first events');
+  await world.run(world.region('eu').stop());
+  await world.run(world.region('us').stop());
+  database.commit = commit;
+  await world.restart('us');
+  world.links.healAll();
+  await returnTo(world, snapshot);
+  await expect(joined(world, 'eu')).resolves.toBeUndefined();
+  for (const region of regions) expect(await likesIn(world, region)).toBe(5);
 });
 
 it('an earlier database that still runs changes nothing in the other regions', async () => {

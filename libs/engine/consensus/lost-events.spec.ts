@@ -1,39 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { Command, WriteOutcome } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
 const maxWaitMillis = 1_000;
 
 const started = (more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> =>
   MemoryWorld.started({ regions, shards: 2, types: likes, ...more });
-
-const like = (
-  world: MemoryWorld,
-  region: string,
-  id = 'a',
-  more: Partial<Command> = {},
-): Promise<WriteOutcome> =>
-  world.run(
-    world.region(region).submit({ ...world.incrementCommand('likes', id, 1), ...more }, { maxWaitMillis }),
-  );
-
-async function likesIn(world: MemoryWorld, region: string, id = 'a'): Promise<unknown> {
-  const read = world.region(region).read({ type: 'likes', id }, { maxWaitMillis });
-  return (await world.run(read)).value?.['count'];
-}
-
-const snapshotOf = (world: MemoryWorld, region: string): MemoryDatabase =>
-  world.databases.get(region)!.copy();
-
-/** What `atoll region join` does after the volume was restored. */
-const returnTo = (world: MemoryWorld, snapshot: MemoryDatabase, next = 2): Promise<void> => {
-  const { region } = snapshot.identity;
-  const earlier = Array.from({ length: next - 1 }, (_, index) => `${region}~${index + 1}`);
-  return world.restore(region, snapshot.withActor(`${region}~${next}`, earlier));
-};
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
   expect(

@@ -1,19 +1,12 @@
 import { expect, it } from 'vitest';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { RemovalReport, WriteOutcome } from '../ports/service.js';
+import { like, likesIn } from '@atoll/simulation/world-steps.js';
+import type { RemovalReport } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
 const maxWaitMillis = 2_000;
 const started = (): Promise<MemoryWorld> => MemoryWorld.started({ regions, shards: 2, types: likes });
-
-const like = (world: MemoryWorld, region: string): Promise<WriteOutcome> =>
-  world.run(world.region(region).submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis }));
-
-async function likesIn(world: MemoryWorld, region: string): Promise<unknown> {
-  const read = world.region(region).read({ type: 'likes', id: 'a' }, { maxWaitMillis });
-  return (await world.run(read)).value?.['count'];
-}
 
 const remove = (world: MemoryWorld, from: string, apply = true): Promise<RemovalReport> =>
   world.run(world.region(from).removeRegion('eu', apply, 15_000));

@@ -1,6 +1,7 @@
 import type { Limits } from '../ports/limits.js';
 import {
   bytesOf,
+  lacksProof,
   type CommandWork,
   type EventWork,
   type Fifo,
@@ -28,7 +29,9 @@ export interface BatchRules {
   readonly limits: Pick<Limits, 'batchItemsMax' | 'batchBytesMax'>;
   readonly nowMillis: number;
   /** Removes the next item from the queues of a shard. `turn` is the number of items that the batch has of the shard. */
-  readonly next: (queues: ShardQueues, turn: number) => Work | undefined;
+  readonly next: (queues: ShardQueues, turn: number, withEvents: boolean) => Work | undefined;
+  /** Removes the next received event of a shard. */
+  readonly nextEvent: (queues: ShardQueues) => Work | undefined;
 }
 
 export interface TakenBatch {
@@ -55,6 +58,9 @@ interface Progress {
 /**
  * Takes the items of one batch. Half of it is divided evenly, so that no shard waits for the long queue of another. The other
  * half goes to the commands that have waited longest, so that the writes of a busy shard wait no longer than others.
+ *
+ * A batch has all events of a received record or range, or none. Only the last one has a proof, and the others cannot be passed
+ * on without it (PROTOCOL §3). So one record or range can exceed the limits.
  */
 export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): TakenBatch {
   const { batchItemsMax, batchBytesMax } = rules.limits;
@@ -69,7 +75,8 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
   };
   const even = Math.max(1, Math.floor(batchItemsMax / 2 / Math.max(1, partial.length)));
   // At least one item of every shard, whatever the limit: shards at the end of the list would starve.
-  for (const one of partial)
+  // Short queues first, because a long record fills the batch.
+  for (const one of partial.toSorted((a, b) => a.queues.events.length - b.queues.events.length))
     while (one.items.length < even && progress.bytesLeft > 0 && takeOne(one, progress, rules));
   while (progress.itemsLeft > 0 && progress.bytesLeft > 0) {
     const longest = longestWaiting(partial, rules.nowMillis);
@@ -84,18 +91,20 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
 function takeOne(
   { queues, items }: PartialWork,
   progress: Progress,
-  { next, nowMillis }: BatchRules,
+  { next, nextEvent, nowMillis }: BatchRules,
 ): boolean {
-  const item = next(queues, items.length);
-  if (!item) return false;
-  items.push(item);
-  progress.itemsLeft -= 1;
-  progress.bytesLeft -= bytesOf(item);
-  if (item.kind === 'command') {
-    progress.commands += 1;
-    progress.waitedMillis += nowMillis - item.queuedMillis;
+  const withEvents = progress.itemsLeft > 0 || !lacksProof(queues.events.peek());
+  const first = next(queues, items.length, withEvents);
+  for (let item = first; item; item = lacksProof(item) ? nextEvent(queues) : undefined) {
+    items.push(item);
+    progress.itemsLeft -= 1;
+    progress.bytesLeft -= bytesOf(item);
   }
-  return true;
+  if (first?.kind === 'command') {
+    progress.commands += 1;
+    progress.waitedMillis += nowMillis - first.queuedMillis;
+  }
+  return first !== undefined;
 }
 
 /** The shard whose next command has waited longest, or else the shard with the most items. */

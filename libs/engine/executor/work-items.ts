@@ -132,6 +132,12 @@ export function bytesOf(work: Work): number {
   return work.kind === 'event' ? eventBytes(work) : 0;
 }
 
+/** Whether it is a received event that is not the last one of its record or range. */
+export function lacksProof(work: Work | undefined): boolean {
+  if (work?.kind !== 'event' || work.stored.proof) return false;
+  return work.rest?.some(({ proof }) => proof) !== true;
+}
+
 /** First in, first out, without moving what is left at every step. */
 export class Fifo<T> {
   private items: T[] = [];

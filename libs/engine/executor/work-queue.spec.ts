@@ -250,6 +250,35 @@ describe('workers', () => {
     );
   });
 
+  it('takes a received record whole, and begins no other one when the batch is full', () => {
+    const workQueue = new WorkQueue({ ...limitsDefault, batchItemsMax: 4 }, new SimClock());
+    for (let shard = 0; shard < 5; shard += 1) workQueue.acquired(createShardState(shard, image));
+    const queueRecord = (shard: number, length: number): void => {
+      for (let seq = 1; seq < length; seq += 1) workQueue.queueEvent(shard, stored(seq, 10));
+      workQueue.queueEvent(shard, { ...stored(length, 10), proof: new Uint8Array(1) });
+    };
+    queueRecord(0, 9);
+    submit(workQueue, 0, 1);
+    queueRecord(2, 6);
+    queueRecord(2, 2);
+    queueRecord(4, 1);
+    const take = (): readonly (readonly number[])[] => {
+      const taken = workQueue.nextBatch(workerAt(workQueue, 0));
+      workQueue.batchEnded(workerAt(workQueue, 0));
+      return taken.map(({ queues, items }) => [queues.state.shard, items.length]);
+    };
+    expect(take()).toEqual([
+      [0, 1],
+      [2, 6],
+      [4, 1],
+    ]);
+    expect(take()).toEqual([
+      [0, 9],
+      [2, 2],
+    ]);
+    expect(workQueue.depths.eventBytes).toBe(0);
+  });
+
   /** Whether the pause of the worker is over. */
   function pausing(workQueue: WorkQueue, worker: number, millis: number): () => boolean {
     let isOver = false;

@@ -46,6 +46,13 @@ const smallBatchItemsMax = 64;
  */
 const separateBatchesMin = workerCount;
 
+interface Turn {
+  /** The number of items that the batch has of the shard. */
+  readonly turn: number;
+  readonly withEvents: boolean;
+  readonly nowMillis: number;
+}
+
 interface BatchInProgress {
   /** Workers whose shards are in the batch. */
   readonly workers: readonly Worker[];
@@ -305,9 +312,16 @@ export class WorkQueue {
 
   private take(shards: readonly ShardQueues[]): readonly ShardWork[] {
     const nowMillis = this.clock.monotonicMillis();
-    const next = (queues: ShardQueues, turn: number): Work | undefined =>
-      this.takeNext(queues, turn, nowMillis);
-    const { work, commands, waitedMillis } = takeBatch(shards, { limits: this.limits, nowMillis, next });
+    const { work, commands, waitedMillis } = takeBatch(shards, {
+      limits: this.limits,
+      nowMillis,
+      next: (queues, turn, withEvents) => this.takeNext(queues, { turn, withEvents, nowMillis }),
+      nextEvent: ({ events }) => {
+        const event = events.shift();
+        if (event) this.itemLeft(event);
+        return event;
+      },
+    });
     if (commands > 0) this.congestion.recordTaken(commands, waitedMillis / commands, nowMillis);
     return work.length > 0 ? [...work, ...this.dependentsOf(work, shards)] : [];
   }
@@ -321,15 +335,16 @@ export class WorkQueue {
   }
 
   /** Takes commands and received events in turn, so that neither starves the other. */
-  private takeNext(queues: ShardQueues, turn: number, nowMillis: number): Work | undefined {
+  private takeNext(queues: ShardQueues, { turn, withEvents, nowMillis }: Turn): Work | undefined {
+    const events = withEvents ? queues.events : undefined;
     for (;;) {
       const replay = queues.replays.shift();
       if (replay) {
         this.queuedItems -= 1;
         return replay;
       }
-      const first = turn % 2 === 0 ? queues.commands.shift() : queues.events.shift();
-      const next = first ?? queues.commands.shift() ?? queues.events.shift();
+      const first = turn % 2 === 0 ? queues.commands.shift() : events?.shift();
+      const next = first ?? queues.commands.shift() ?? events?.shift();
       if (!next) return undefined;
       this.itemLeft(next);
       if (next.kind === 'command' && next.deadlineMillis < nowMillis) {

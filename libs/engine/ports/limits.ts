@@ -6,7 +6,10 @@ const mebibyte = 1024 * 1024;
  * Limits on memory, queues and message sizes of one region process, with their defaults. Sizes are in bytes.
  */
 export const limitsDefault = {
-  /** Commands and events in one transaction. More does not raise throughput and adds latency. */
+  /**
+   * Commands and events in one transaction. More does not raise throughput and adds latency. One received record or range can
+   * exceed it.
+   */
   batchItemsMax: 512,
   /** Event bytes in one transaction. */
   batchBytesMax: 4 * mebibyte,

@@ -61,7 +61,7 @@ import { buildComponents, type Components } from './build-components.js';
 
 /**
  * How much farther than a request asks for this region looks for a proof. Only the last event of a fetched range has one. If
- * the process failed when it had stored a part of the range, the next proof is up to a range later. The response stays below
+ * this region has stored only a part of a range, the next proof is up to a range later. The response stays below
  * the size limit of a message.
  */
 const distantProofFactor = 4;

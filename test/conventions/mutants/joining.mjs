@@ -3,6 +3,14 @@ import { engine } from './caught-by.mjs';
 /** Planted bugs in how a region continues with a new database, or without another region. */
 export const joiningMutants = [
   {
+    name: 'a batch stores a part of a received range, without its proof',
+    rule: '§3',
+    file: 'libs/engine/executor/take-batch.ts',
+    find: 'lacksProof(item) ? nextEvent(queues) : undefined',
+    replace: 'undefined',
+    caughtBy: engine('consensus/joining.spec.ts', 'had begun to store when its process failed'),
+  },
+  {
     name: 'a new database reads Kafka before it knows which streams have ended',
     rule: '§9',
     file: 'libs/engine/consensus/joining.ts',

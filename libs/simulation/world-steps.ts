@@ -1,0 +1,36 @@
+import type { Command, WriteOutcome } from '@atoll/engine/ports/service.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import type { MemoryDatabase } from './memory-database.js';
+import type { MemoryWorld } from './memory-world.js';
+
+const maxWaitMillis = 1_000;
+
+/** Adds 1 to an entity of the type `likes`. */
+export function like(
+  world: MemoryWorld,
+  region: string,
+  id = 'a',
+  more: Partial<Command> = {},
+): Promise<WriteOutcome> {
+  const command = { ...world.incrementCommand('likes', id, 1), ...more };
+  return world.run(world.region(region).submit(command, { maxWaitMillis }));
+}
+
+/** The count that a region reads; `undefined` if it does not find the entity. */
+export async function likesIn(world: MemoryWorld, region: string, id = 'a'): Promise<unknown> {
+  const read = world.region(region).read({ type: 'likes', id }, { maxWaitMillis });
+  return (await world.run(read)).value?.['count'];
+}
+
+export function snapshotOf(world: MemoryWorld, region: string): MemoryDatabase {
+  const database = world.databases.get(region);
+  assert(database !== undefined, `there is no region ${region}`);
+  return database.copy();
+}
+
+/** What `atoll region join` does after the volume was restored. @param next the number of the new actor */
+export function returnTo(world: MemoryWorld, snapshot: MemoryDatabase, next = 2): Promise<void> {
+  const { region } = snapshot.identity;
+  const earlier = Array.from({ length: next - 1 }, (_, index) => `${region}~${index + 1}`);
+  return world.restore(region, snapshot.withActor(`${region}~${next}`, earlier));
+}
