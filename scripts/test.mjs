@@ -18,6 +18,9 @@ import { root } from './node.mjs';
 
 const areAllRequired = process.env.ATOLL_REQUIRE_ALL === '1';
 
+// The tests start several hundred processes that load the same modules.
+process.env.NODE_COMPILE_CACHE ??= join(root, 'node_modules', '.cache', 'node');
+
 const run =
   (...projects) =>
   () =>

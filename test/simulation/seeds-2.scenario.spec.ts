@@ -2,5 +2,7 @@ import { it } from 'vitest';
 import { sized } from '../scenario-size.js';
 import { runSeeds } from './seeds.js';
 
-it('keeps every invariant and converges, from seed 201', () =>
-  runSeeds(201, sized({ short: 40, full: 200 })));
+// A file of its own, for the second core.
+it.each(sized({ short: [], full: [201] }))('keeps every invariant and converges, from seed %i', (first) =>
+  runSeeds(first, 200),
+);
