@@ -82,8 +82,14 @@ describe('a region that returns to a snapshot', () => {
     const { shards } = world.databases.get('eu')!.identity;
     const nowMillis = (): number => world.clock.wallMillis();
     const empty = new MemoryDatabase({ region: 'eu', actor: 'eu~empty', shards, nowMillis });
+    const resumes = [world.pauseDeliveries('eu'), world.pauseReads('us'), world.pauseReads('ap')];
     await world.restore('eu', empty.withActor('eu~2', ['eu~1']));
-    await expect(likesIn(world, 'eu', '49')).rejects.toMatchObject({ code: 'unavailable' });
+    await world.clock.advance(500);
+    await expect(likesIn(world, 'eu', '49')).rejects.toMatchObject({
+      code: 'unavailable',
+      message: expect.stringMatching(/it lacks 5\d events/) as string,
+    });
+    for (const resume of resumes) resume();
     await joined(world, 'eu');
     expect(await likesIn(world, 'eu', '49')).toBe(1);
   });

@@ -42,7 +42,7 @@ const noSubjects = (): readonly never[] => [];
 
 /** How far a shard is from joining. */
 interface Progress {
-  /** What the other regions stored when they accepted this database. */
+  /** What the other regions stored when they last responded. */
   required: VersionVector;
   /** Regions that have not accepted it. */
   waitsFor: readonly string[];
@@ -121,7 +121,9 @@ export class Joining {
     const waitsFor = new Set([...this.joining.values()].flatMap((progress) => progress.waitsFor));
     const others =
       waitsFor.size > 0 ? ` It waits until it is accepted by: ${[...waitsFor].sort().join()}.` : '';
-    return `This region joins the others with a new database: it lacks ${this.missing} events.${others}`;
+    const { missing } = this;
+    const lacks = missing > 0 ? `: it lacks ${missing} events` : '';
+    return `This region joins the others with a new database${lacks}.${others}`;
   }
 
   /** Number of events that the other regions have and this process lacks, in its own shards. */
@@ -159,10 +161,6 @@ export class Joining {
     const responses = await this.askAll(state, succession, progress);
     if (!responses || !successions.hasReadKafkaFor(state, succession)) return false;
     const respondedMillis = clock.monotonicMillis();
-    progress.required = [...responses.values()].reduce<VersionVector>(
-      (required, { stored }) => join(required, stored),
-      emptyVector,
-    );
     for (const [region, { stored }] of responses) antiEntropy.fetchUpTo(region, state.shard, stored);
     const until = (isMet: () => boolean): Promise<boolean> =>
       changed.until(() => !this.isCurrent(state) || isMet(), respondedMillis + roundMillisMax);
@@ -203,6 +201,11 @@ export class Joining {
     // An earlier database of a region may still run.
     for (const [from, { actor }] of responses)
       if (state.actors.successions.get(from)?.replaces.includes(actor) === true) responses.delete(from);
+    // Also before they accept it, for the number of missing events.
+    progress.required = [...responses.values()].reduce<VersionVector>(
+      (required, { stored }) => join(required, stored),
+      emptyVector,
+    );
     const removed = removedByAll(responses);
     const isNeeded = (other: string): boolean =>
       succession.replaces.length > 0 ||
