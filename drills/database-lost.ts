@@ -1,14 +1,18 @@
 import { drill } from '@atoll/testing';
-import { fill, readFilled } from './load/fill.ts';
+import { fill, FilledReads } from './load/fill.ts';
 import { joinRepeatedly, untilFetching, untilStopped } from './load/joining.ts';
 import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 const entities = 200_000;
+const filled = new FilledReads(entities);
 
-/** The database of region eu is empty. While eu fetches 200,000 entities, region ap is killed, and starts again. */
+/**
+ * The database of region eu is empty. While eu fetches 200,000 entities, region ap is killed, and starts again.
+ * Until then only us serves: strong requests fail, and others can time out on a small machine.
+ */
 export default drill('The database of eu is lost', {
   ...shopUnderLoad,
-  load: { ...shopUnderLoad.load, 'reads of old entities': readFilled(entities) },
+  load: { ...shopUnderLoad.load, 'reads of old entities': filled.read },
   prepare: (atoll) => fill(atoll, 'us', entities),
   steps: {
     'the database is empty': async (atoll) => {
@@ -23,6 +27,7 @@ export default drill('The database of eu is lost', {
       };
       await Promise.all([joinRepeatedly(atoll, 'eu'), killWhileFetching()]);
     },
+    'each read has found its entity': async () => filled.requireAllFound(),
   },
-  expect: { ...guarantees, failedRequests: { 'reads of old entities': 0 } },
+  expect: guarantees,
 });

@@ -38,12 +38,28 @@ export async function fill(
   await atoll.converged({ withinMillis: 600_000 });
 }
 
-/** Reads the entities of `fill`, spread over all of them. A read fails if it does not find its entity. */
-export function readFilled(entities: number): Operation<typeof shop> {
-  const prime = 7_919;
-  return async (atoll, turn) => {
-    const read = await atoll.session().cart.read(`filled-${(turn * prime) % entities}`);
-    if (read.value === null) throw new Error(`${read.region} has not found an entity that exists`);
+/** Reads the entities of `fill`, spread over all of them. */
+export class FilledReads {
+  private readonly notFound: string[] = [];
+  private found = 0;
+
+  constructor(private readonly entities: number) {}
+
+  readonly read: Operation<typeof shop> = async (atoll, turn) => {
+    const prime = 7_919;
+    const id = `filled-${(turn * prime) % this.entities}`;
+    const read = await atoll.session().cart.read(id);
+    if (read.value === null) this.notFound.push(`${id} in ${read.region}`);
+    else this.found += 1;
     return read;
   };
+
+  /** @throws Error if a read has not found its entity, or none has succeeded */
+  requireAllFound(): void {
+    const { found, notFound } = this;
+    if (notFound.length > 0 || found === 0)
+      throw new Error(
+        `${found} reads found their entity, ${notFound.length} did not: ${notFound.slice(0, 5).join(', ')}`,
+      );
+  }
 }
