@@ -17,6 +17,8 @@ export interface ShardQueues {
   readonly commands: Fifo<CommandWork>;
   readonly events: Fifo<EventWork>;
   readonly replays: Fifo<ReplayWork | TaskWork>;
+  /** Number of the last batch that took received events of the shard. */
+  eventsTakenIn: number;
 }
 
 /** The part of a batch that concerns one shard. */
@@ -28,8 +30,10 @@ export interface ShardWork {
 export interface BatchRules {
   readonly limits: Pick<Limits, 'batchItemsMax' | 'batchBytesMax'>;
   readonly nowMillis: number;
-  /** Removes the next item from the queues of a shard. `turn` is the number of items that the batch has of the shard. */
-  readonly next: (queues: ShardQueues, turn: number, withEvents: boolean) => Work | undefined;
+  /** Rises with each batch. */
+  readonly batchNumber: number;
+  /** Removes the next replay, task or command from the queues of a shard. */
+  readonly nextLocal: (queues: ShardQueues) => Work | undefined;
   /** Removes the next received event of a shard. */
   readonly nextEvent: (queues: ShardQueues) => Work | undefined;
 }
@@ -55,56 +59,83 @@ interface Progress {
   waitedMillis: number;
 }
 
-/**
- * Takes the items of one batch. Half of it is divided evenly, so that no shard waits for the long queue of another. The other
- * half goes to the commands that have waited longest, so that the writes of a busy shard wait no longer than others.
- *
- * A batch has all events of a received record or range, or none. Only the last one has a proof, and the others cannot be passed
- * on without it (PROTOCOL §3). So one record or range can exceed the limits.
- */
+/** Takes the items of one batch. Local items and received events each get half of it, and what the others leave. */
 export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): TakenBatch {
   const { batchItemsMax, batchBytesMax } = rules.limits;
-  const partial: PartialWork[] = shards
-    .filter((queues) => itemsOf(queues) > 0)
-    .map((queues) => ({ queues, items: [] }));
+  const partial: PartialWork[] = shards.map((queues) => ({ queues, items: [] }));
+  const events = shards.reduce((count, queues) => count + queues.events.length, 0);
+  const forEvents = Math.min(events, Math.floor(batchItemsMax / 2));
   const progress: Progress = {
-    itemsLeft: batchItemsMax,
+    itemsLeft: batchItemsMax - forEvents,
     bytesLeft: batchBytesMax,
     commands: 0,
     waitedMillis: 0,
   };
-  const even = Math.max(1, Math.floor(batchItemsMax / 2 / Math.max(1, partial.length)));
-  // At least one item of every shard, whatever the limit: shards at the end of the list would starve.
-  // Short queues first, because a long record fills the batch.
-  for (const one of partial.toSorted((a, b) => a.queues.events.length - b.queues.events.length))
-    while (one.items.length < even && progress.bytesLeft > 0 && takeOne(one, progress, rules));
-  while (progress.itemsLeft > 0 && progress.bytesLeft > 0) {
-    const longest = longestWaiting(partial, rules.nowMillis);
-    if (!longest) break;
-    takeOne(longest, progress, rules);
-  }
+  takeLocalItems(partial, progress, rules);
+  progress.itemsLeft += forEvents;
+  takeEvents(partial, progress, rules);
   const { commands, waitedMillis } = progress;
   return { work: partial.filter(({ items }) => items.length > 0), commands, waitedMillis };
 }
 
+/**
+ * Half of the room is divided evenly, so that no shard waits for the long queue of another. The other half goes to the commands
+ * that have waited longest, so that the writes of a busy shard wait no longer than others.
+ */
+function takeLocalItems(all: readonly PartialWork[], progress: Progress, rules: BatchRules): void {
+  const partial = all.filter(({ queues }) => localItemsOf(queues) > 0);
+  const even = Math.max(1, Math.floor(progress.itemsLeft / 2 / Math.max(1, partial.length)));
+  // At least one item of every shard, whatever the limit: shards at the end of the list would starve.
+  for (const one of partial)
+    while (one.items.length < even && progress.bytesLeft > 0 && takeOne(one, progress, rules));
+  while (hasRoom(progress)) {
+    const longest = longestWaiting(partial, rules.nowMillis);
+    if (!longest) break;
+    takeOne(longest, progress, rules);
+  }
+}
+
+/**
+ * Takes one received record or range of each shard in turn, first of the shards that were left out for the longest time.
+ *
+ * Each is taken whole, so the last one can exceed the limits. Only its last event has a proof, and the others cannot be passed on
+ * without it (PROTOCOL §3).
+ */
+function takeEvents(all: readonly PartialWork[], progress: Progress, rules: BatchRules): void {
+  const hasEvents = ({ queues }: PartialWork): boolean => queues.events.length > 0;
+  let waiting = all.filter(hasEvents).sort((a, b) => a.queues.eventsTakenIn - b.queues.eventsTakenIn);
+  for (; waiting.length > 0; waiting = waiting.filter(hasEvents))
+    for (const one of waiting) {
+      one.queues.eventsTakenIn = rules.batchNumber;
+      let event;
+      do {
+        event = rules.nextEvent(one.queues);
+        if (event) add(one, event, progress);
+      } while (lacksProof(event));
+      if (!hasRoom(progress)) return;
+    }
+}
+
 /** @returns `false` if no item was left */
-function takeOne(
-  { queues, items }: PartialWork,
-  progress: Progress,
-  { next, nextEvent, nowMillis }: BatchRules,
-): boolean {
-  const withEvents = progress.itemsLeft > 0 || !lacksProof(queues.events.peek());
-  const first = next(queues, items.length, withEvents);
-  for (let item = first; item; item = lacksProof(item) ? nextEvent(queues) : undefined) {
-    items.push(item);
-    progress.itemsLeft -= 1;
-    progress.bytesLeft -= bytesOf(item);
-  }
-  if (first?.kind === 'command') {
+function takeOne(one: PartialWork, progress: Progress, { nextLocal, nowMillis }: BatchRules): boolean {
+  const item = nextLocal(one.queues);
+  if (!item) return false;
+  add(one, item, progress);
+  if (item.kind === 'command') {
     progress.commands += 1;
-    progress.waitedMillis += nowMillis - first.queuedMillis;
+    progress.waitedMillis += nowMillis - item.queuedMillis;
   }
-  return first !== undefined;
+  return true;
+}
+
+function add({ items }: PartialWork, item: Work, progress: Progress): void {
+  items.push(item);
+  progress.itemsLeft -= 1;
+  progress.bytesLeft -= bytesOf(item);
+}
+
+function hasRoom({ itemsLeft, bytesLeft }: Progress): boolean {
+  return itemsLeft > 0 && bytesLeft > 0;
 }
 
 /** The shard whose next command has waited longest, or else the shard with the most items. */
@@ -113,7 +144,7 @@ function longestWaiting(partial: readonly PartialWork[], nowMillis: number): Par
   let since = Infinity;
   let most = 0;
   for (const one of partial) {
-    const items = itemsOf(one.queues);
+    const items = localItemsOf(one.queues);
     if (items === 0) continue;
     const queuedMillis = one.queues.commands.peek()?.queuedMillis ?? nowMillis;
     if (queuedMillis > since || (queuedMillis === since && items <= most)) continue;
@@ -124,6 +155,6 @@ function longestWaiting(partial: readonly PartialWork[], nowMillis: number): Par
   return longest;
 }
 
-function itemsOf({ commands, events, replays }: ShardQueues): number {
-  return commands.length + events.length + replays.length;
+function localItemsOf({ commands, replays }: ShardQueues): number {
+  return commands.length + replays.length;
 }

@@ -250,33 +250,38 @@ describe('workers', () => {
     );
   });
 
-  it('takes a received record whole, and begins no other one when the batch is full', () => {
-    const workQueue = new WorkQueue({ ...limitsDefault, batchItemsMax: 4 }, new SimClock());
-    for (let shard = 0; shard < 5; shard += 1) workQueue.acquired(createShardState(shard, image));
-    const queueRecord = (shard: number, length: number): void => {
-      for (let seq = 1; seq < length; seq += 1) workQueue.queueEvent(shard, stored(seq, 10));
-      workQueue.queueEvent(shard, { ...stored(length, 10), proof: new Uint8Array(1) });
-    };
-    queueRecord(0, 9);
-    submit(workQueue, 0, 1);
-    queueRecord(2, 6);
-    queueRecord(2, 2);
-    queueRecord(4, 1);
-    const take = (): readonly (readonly number[])[] => {
-      const taken = workQueue.nextBatch(workerAt(workQueue, 0));
-      workQueue.batchEnded(workerAt(workQueue, 0));
-      return taken.map(({ queues, items }) => [queues.state.shard, items.length]);
-    };
-    expect(take()).toEqual([
-      [0, 1],
-      [2, 6],
-      [4, 1],
-    ]);
-    expect(take()).toEqual([
-      [0, 9],
-      [2, 2],
-    ]);
+  function queueRecord(workQueue: WorkQueue, shard: number, length: number): void {
+    for (let seq = 1; seq < length; seq += 1) workQueue.queueEvent(shard, stored(seq, 10));
+    workQueue.queueEvent(shard, { ...stored(length, 10), proof: new Uint8Array(1) });
+  }
+
+  /** The next batch of the first worker: by shard, its numbers of commands and events. */
+  function takeCounts(workQueue: WorkQueue): readonly string[] {
+    const taken = workQueue.nextBatch(workerAt(workQueue, 0));
+    workQueue.batchEnded(workerAt(workQueue, 0));
+    return taken.map(({ queues, items }) => {
+      const commands = items.filter(({ kind }) => kind === 'command').length;
+      return `${queues.state.shard}: ${commands} + ${items.length - commands}`;
+    });
+  }
+
+  it('takes received records whole, and first those of a shard that was left out', () => {
+    const workQueue = owning([0, 1, 2, 3, 4], new SimClock());
+    for (const length of [600, 600]) queueRecord(workQueue, 0, length);
+    for (const length of [1_000, 1_000]) queueRecord(workQueue, 2, length);
+    queueRecord(workQueue, 4, 1);
+    expect(takeCounts(workQueue)).toEqual(['0: 0 + 600']);
+    expect(takeCounts(workQueue)).toEqual(['2: 0 + 1000']);
+    expect(takeCounts(workQueue)).toEqual(['0: 0 + 600', '4: 0 + 1']);
+    expect(takeCounts(workQueue)).toEqual(['2: 0 + 1000']);
     expect(workQueue.depths.eventBytes).toBe(0);
+  });
+
+  it('gives commands half of a batch while received events wait', () => {
+    const workQueue = owning([0, 1], new SimClock());
+    for (const length of [500, 500]) queueRecord(workQueue, 0, length);
+    submit(workQueue, 0, 300);
+    expect(takeCounts(workQueue)).toEqual(['0: 256 + 500']);
   });
 
   /** Whether the pause of the worker is over. */

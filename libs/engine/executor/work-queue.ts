@@ -46,13 +46,6 @@ const smallBatchItemsMax = 64;
  */
 const separateBatchesMin = workerCount;
 
-interface Turn {
-  /** The number of items that the batch has of the shard. */
-  readonly turn: number;
-  readonly withEvents: boolean;
-  readonly nowMillis: number;
-}
-
 interface BatchInProgress {
   /** Workers whose shards are in the batch. */
   readonly workers: readonly Worker[];
@@ -79,6 +72,7 @@ export class WorkQueue {
   private isChained = false;
   /** Number of batches since the last one that took the items of all workers. */
   private separateBatches = 0;
+  private batchNumber = 0;
   private closed = false;
   /** False when the process stops. */
   isReceiving = true;
@@ -116,6 +110,7 @@ export class WorkQueue {
       commands: new Fifo<CommandWork>(),
       events: new Fifo<EventWork>(),
       replays: new Fifo<ReplayWork | TaskWork>(),
+      eventsTakenIn: 0,
     };
     const { shard } = state;
     const worker = this.workerByShard.get(shard) ?? this.workers.reduce(withFewerShards);
@@ -312,15 +307,13 @@ export class WorkQueue {
 
   private take(shards: readonly ShardQueues[]): readonly ShardWork[] {
     const nowMillis = this.clock.monotonicMillis();
+    this.batchNumber += 1;
     const { work, commands, waitedMillis } = takeBatch(shards, {
       limits: this.limits,
       nowMillis,
-      next: (queues, turn, withEvents) => this.takeNext(queues, { turn, withEvents, nowMillis }),
-      nextEvent: ({ events }) => {
-        const event = events.shift();
-        if (event) this.itemLeft(event);
-        return event;
-      },
+      batchNumber: this.batchNumber,
+      nextLocal: (queues) => this.takeLocal(queues, nowMillis),
+      nextEvent: (queues) => this.takeEvent(queues),
     });
     if (commands > 0) this.congestion.recordTaken(commands, waitedMillis / commands, nowMillis);
     return work.length > 0 ? [...work, ...this.dependentsOf(work, shards)] : [];
@@ -334,20 +327,23 @@ export class WorkQueue {
     return waiting.filter((queues) => !taken.has(queues)).map((queues) => ({ queues, items: [] }));
   }
 
-  /** Takes commands and received events in turn, so that neither starves the other. */
-  private takeNext(queues: ShardQueues, { turn, withEvents, nowMillis }: Turn): Work | undefined {
-    const events = withEvents ? queues.events : undefined;
+  private takeEvent({ events }: ShardQueues): Work | undefined {
+    const event = events.shift();
+    if (event) this.itemLeft(event);
+    return event;
+  }
+
+  private takeLocal(queues: ShardQueues, nowMillis: number): Work | undefined {
     for (;;) {
       const replay = queues.replays.shift();
       if (replay) {
         this.queuedItems -= 1;
         return replay;
       }
-      const first = turn % 2 === 0 ? queues.commands.shift() : events?.shift();
-      const next = first ?? queues.commands.shift() ?? events?.shift();
+      const next = queues.commands.shift();
       if (!next) return undefined;
       this.itemLeft(next);
-      if (next.kind === 'command' && next.deadlineMillis < nowMillis) {
+      if (next.deadlineMillis < nowMillis) {
         this.congestion.recordTaken(0, nowMillis - next.queuedMillis, nowMillis);
         next.reject(
           new OperatingError(
