@@ -63,6 +63,8 @@ const mutationRecordsMax = 512;
 
 /** Events per entity and actor that are read before a decision asks for them. */
 const eventsAheadMax = 64;
+/** No more events are read ahead for a shard of a batch when they have this size. */
+const bytesAheadMax = 32 * 2 ** 20;
 
 /** Reads what a batch needs from the log: one round trip before the decision, and more only for concurrent events. */
 export class BatchLoader {
@@ -190,20 +192,23 @@ export class BatchLoader {
   }
 
   /**
-   * Loads what the items of a batch will probably need for entities that were not in memory: their conflicts, and the events that
-   * are concurrent with received ones. After a long partition that concerns nearly every item.
+   * Loads what the items of a batch will probably need for the entities of a type, and what is not in memory: their conflicts, and
+   * the events that are concurrent with received ones. After a long partition that concerns nearly every item.
    *
    * @throws LogUnavailable
    */
-  async loadAhead({ items, queues }: ShardWork, { data, stable }: BatchContext): Promise<void> {
+  async loadAhead({ items, queues }: ShardWork, { data, stable }: BatchContext, type: string): Promise<void> {
     const { log, telemetry } = this.context;
-    for (const { key, entity } of items.flatMap(subjectsOf)) {
+    const isOfType = ({ entity }: { readonly entity: EntityRef }): boolean => entity.type === type;
+    for (const { key, entity } of items.flatMap(subjectsOf).filter(isOfType)) {
       const cached = data.entity(key);
       if (cached?.state.conflicts && !cached.conflicts && !data.conflicts(key, stable))
         data.addConflicts(key, { above: stable, conflicts: await log.trackedConflicts(entity, stable) });
     }
-    const received = items.flatMap((item) => this.receivedBy(queues.state, item));
+    const received = items.flatMap((item) => this.receivedBy(queues.state, item)).filter(isOfType);
+    let bytesLeft = bytesAheadMax;
     for (const [key, events] of Map.groupBy(received, ({ entity }) => entityKey(entity))) {
+      if (bytesLeft <= 0) return;
       const cached = data.entity(key);
       if (!cached || data.tailAbove(key)) continue;
       const known = events.reduce((least, { context }) => meet(least, context), cached.tailAbove);
@@ -211,7 +216,8 @@ export class BatchLoader {
       // The other side of a conflict can need earlier events.
       const above = cached.state.events < eventsAheadMax ? emptyVector : known;
       const stored = await log.entityEvents(cached.entity, cached.shard, above, eventsAheadMax);
-      telemetry.count('rebuild_events_read_total', { type: cached.entity.type }, stored.length);
+      telemetry.count('rebuild_events_read_total', { type }, stored.length);
+      for (const { bytes } of stored) bytesLeft -= bytes.length;
       const applied = appliedOf(
         stored.map(({ event }) => event),
         cached.state.seen,

@@ -7,7 +7,7 @@ import type { BatchLoader } from './batch-loader.js';
 import type { ShardWork } from './take-batch.js';
 import type { CommandWork, TaskWork } from './work-items.js';
 
-/** After so many loads, the decision probably lacks something for most of its items, and would be repeated for each of them. */
+/** After so many histories of one type, the decision probably lacks most of them, and would be repeated for each one. */
 const singleLoadsMax = 8;
 
 /** The decision of a batch about one shard. When a step lacks data, it is loaded, and all steps are repeated. */
@@ -18,7 +18,8 @@ export class ShardDecision {
   private current: ShardBatch;
   /** Number of steps that `current` has taken. */
   private taken = 0;
-  private loads = 0;
+  /** By type. */
+  private readonly loadedHistories = new Map<string, number>();
 
   constructor(
     readonly work: ShardWork,
@@ -71,13 +72,20 @@ export class ShardDecision {
         return resultOf(this.current);
       } catch (error) {
         if (!(error instanceof Missing)) throw error;
-        await this.loader.loadMissing(this.work, this.context.data, error.need);
-        this.loads += 1;
-        if (this.loads === singleLoadsMax) await this.loader.loadAhead(this.work, this.context);
+        await this.load(error.need);
         this.current = new ShardBatch(this.work.queues.state, this.context);
         this.taken = 0;
       }
     }
+  }
+
+  private async load(need: Missing['need']): Promise<void> {
+    await this.loader.loadMissing(this.work, this.context.data, need);
+    if (need.kind !== 'tail' && need.kind !== 'conflicts') return;
+    const { type } = need.entity;
+    const count = (this.loadedHistories.get(type) ?? 0) + 1;
+    this.loadedHistories.set(type, count);
+    if (count === singleLoadsMax) await this.loader.loadAhead(this.work, this.context, type);
   }
 
   private decideItems(batch: ShardBatch): void {
