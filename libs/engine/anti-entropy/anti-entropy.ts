@@ -352,7 +352,11 @@ export class AntiEntropy {
     for (const [region, upTo] of [...range.sources]) {
       if (upTo < from) continue;
       // Not fewer than the events of a record: only the last one has a proof.
-      const { fetchEventsMax: limit, fetchBytesMax: bytesMax } = limits;
+      const { fetchEventsMax, fetchBytesMax: bytesMax } = limits;
+      // Of an earlier database, only what the region has reported counts.
+      const state = this.parts.workQueue.stateOf(range.shard);
+      const isEarlier = state !== undefined && isReplaced(state.actors, range.actor);
+      const limit = isEarlier ? Math.min(fetchEventsMax, upTo - from + 1) : fetchEventsMax;
       const request = { shard: range.shard, actor: range.actor, from, limit, bytesMax };
       try {
         const fetched = await peers.fetch(region, request);

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
-import { PeerUnavailable } from '../ports/peers.js';
+import { PeerUnavailable, type ProvenEvents } from '../ports/peers.js';
 
 const regions = ['us', 'eu', 'ap'];
 const maxWaitMillis = 1_000;
@@ -125,6 +125,38 @@ it('a region serves only when all others have stored where its earlier database 
   await world.clock.until(() => world.databases.get('eu')!.shard(shard).actors.isJoined, 'eu has joined');
   for (const region of regions)
     expect(world.databases.get(region)!.shard(shard).actors.lastSeqs.get('eu~1'), region).toBe(1);
+});
+
+it('a region stores no part of a longer range that an earlier database sends, because it could not pass it on', async () => {
+  let respond: ((real: () => Promise<ProvenEvents>) => Promise<ProvenEvents>) | undefined;
+  const world = await started({
+    shards: 1,
+    observe: (region, ports) => {
+      const fetch = ports.peers.fetch.bind(ports.peers);
+      if (region === 'us')
+        ports.peers.fetch = (from, range) => respond?.(() => fetch(from, range)) ?? fetch(from, range);
+      return ports;
+    },
+  });
+  await world.clock.advance(1_000);
+  const snapshot = snapshotOf(world, 'eu');
+  for (const region of regions) world.loseRecordsTo(region, true);
+  respond = () => Promise.reject(new PeerUnavailable('eu'));
+  await like(world, 'eu');
+  await world.clock.until(() => world.storedOf('ap', 'eu', 'likes', 'a') === 1, 'ap stores the event');
+  world.links.isolate('eu', ['us', 'ap']);
+  await like(world, 'eu');
+  const range = { shard: 0, actor: 'eu~1', from: 1, limit: 10, bytesMax: 100_000 };
+  const responses = [await world.run(world.region('eu').handlers.fetch(range))];
+  await returnTo(world, snapshot);
+  world.links.healAll();
+  const shard = world.databases.get('us')!.shard(0);
+  await world.clock.until(() => shard.actors.successions.get('eu')?.actor === 'eu~2', 'us accepts eu');
+  await world.clock.advance(3_000);
+  respond = async (real) => responses.pop() ?? real();
+  await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') > 0, 'us stores the event');
+  expect(responses).toEqual([]);
+  expect(shard.events.get('eu~1')?.map(({ proof }) => proof !== undefined)).toEqual([true]);
 });
 
 it('a database that has a lost event of another region does not join', async () => {

@@ -99,7 +99,8 @@ export class Receiver {
    * Receives events that a region has sent on request. They may be those of a third region. Resolves when there is room for
    * more.
    *
-   * @param upTo later events of an earlier database are dropped: no region has them
+   * @param upTo the last event that a region is known to store. A longer range of an earlier database is dropped whole, because
+   *   its first part has no proof
    */
   async receiveFetched(
     shard: number,
@@ -115,8 +116,9 @@ export class Receiver {
       if (prev === undefined || prev === (this.heads.get(shard)?.get(actor)?.hash ?? ''))
         this.block(shard, actor);
     };
-    for (const stored of this.decodeProven(events, proof, regionOf(actor), refuse)) {
-      if (this.isReplaced(shard, actor) && stored.event.dot.seq > upTo) break;
+    const proven = this.decodeProven(events, proof, regionOf(actor), refuse);
+    if (this.isReplaced(shard, actor) && proven.some(({ event }) => event.dot.seq > upTo)) return;
+    for (const stored of proven) {
       if (this.isLost(shard, stored.event.dot)) break;
       if (stored.event.shard !== shard) this.refuse('malformed');
       else if (!this.belongsHere(stored, shard)) refuse(stored.event.prev);

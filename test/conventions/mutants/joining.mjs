@@ -3,11 +3,19 @@ import { engine } from './caught-by.mjs';
 /** Planted bugs in how a region continues with a new database, or without another region. */
 export const joiningMutants = [
   {
+    name: 'a region takes more events of an earlier database than any region stores',
+    rule: '§9',
+    file: 'libs/engine/replication/receiver.ts',
+    find: 'proven.some(({ event }) => event.dot.seq > upTo)',
+    replace: 'upTo < 0',
+    caughtBy: engine('consensus/lost-events.spec.ts', 'no part of a longer range'),
+  },
+  {
     name: 'a batch stores a part of a received range, without its proof',
     rule: '§3',
     file: 'libs/engine/executor/take-batch.ts',
-    find: 'lacksProof(item) ? nextEvent(queues) : undefined',
-    replace: 'undefined',
+    find: '} while (lacksProof(event));',
+    replace: '} while (false);',
     caughtBy: engine('consensus/joining.spec.ts', 'had begun to store when its process failed'),
   },
   {
