@@ -38,7 +38,7 @@ interface State {
   readonly contexts: Readonly<Partial<Record<Actor, Sorted<Actor>>>>;
   /** By event: a Kafka cluster that had it when its database was restored. */
   readonly published: Readonly<Partial<Record<Actor, Region>>>;
-  /** Events that a serving region has declared lost. It tells sessions so, and sells their units again. */
+  /** Events that a serving region has declared lost. It reports them to sessions, and sells their units again. */
   readonly declaredLost: Sorted<Actor>;
   /** The events that us treats as stable. */
   readonly stable: Sorted<Actor>;
@@ -71,8 +71,10 @@ const notAsked: Joining = { asked: [], acceptedBy: [], required: [], reportedTo:
 /**
  * Joining (PROTOCOL §9) as a state machine, for the events of one eventual shard. `StrongModel` has the votes.
  *
- * An event can reach any Kafka cluster at any time, also long after its database was restored, or never. Not modelled: time,
- * removals, and heartbeats that arrive late.
+ * An event can reach any Kafka cluster at any time, also long after its database was restored, or never. The model checks safety only.
+ *
+ * Not modelled: time, removals, heartbeats that arrive late, proofs (each stored event can be fetched), how a new database
+ * finds its earlier actors, and a snapshot that knows where actors end.
  */
 export class JoinModel implements Model<State> {
   constructor(
