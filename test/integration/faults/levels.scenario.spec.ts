@@ -8,7 +8,6 @@ import { retryRead } from '@atoll/client/retry.js';
 import type { EntityRef } from '@atoll/api/types.js';
 import { cutBetween, healAll } from '@atoll/devstack/links.js';
 import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
-import { targetMillis } from '../../histories/latency/latency-report.js';
 import { measureLatency, type LatencyRow } from '../../histories/latency/measure-latency.js';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
@@ -119,14 +118,21 @@ async function measure(): Promise<readonly LatencyRow[]> {
   const rows = await measureLatency({ harness, matrix: loadDelayMatrix('global'), ...plan });
   const lines = rows.map((row) => {
     const { p50, max } = row.millis;
-    const figures = `p50 ${p50.toFixed(1)}, at most ${max.toFixed(1)} ms, allowed ${targetMillis(row).toFixed(1)} ms`;
+    const figures = `p50 ${p50.toFixed(1)}, at most ${max.toFixed(1)} ms, required ${row.roundTripMillis.toFixed(1)} ms`;
     return `${row.operation} in ${row.region}: ${figures}`;
   });
   process.stdout.write(`${lines.join('\n')}\n`);
   return rows;
 }
 
-const isOver = (row: LatencyRow): boolean => row.millis.p50 > targetMillis(row);
+/**
+ * The operations whose median has time for a further round trip over the shortest link. The rest of a latency depends on the
+ * machine: `record-latency.ts` compares it with a target.
+ */
+function withFurtherRoundTrip(rows: readonly LatencyRow[]): readonly LatencyRow[] {
+  const shortestMillis = Math.min(...rows.map(({ roundTripMillis }) => roundTripMillis));
+  return rows.filter(({ millis, roundTripMillis }) => millis.p50 >= roundTripMillis + shortestMillis);
+}
 
 /** Keeps the lower median of each row. */
 function lowestOf(one: readonly LatencyRow[], other: readonly LatencyRow[]): readonly LatencyRow[] {
@@ -138,14 +144,13 @@ function lowestOf(one: readonly LatencyRow[], other: readonly LatencyRow[]): rea
 
 describe('levels on real regions with real delays', () => {
   it(
-    "take little longer than the required round trips, in the leader's region and in another one",
+    "take only the required round trips, in the leader's region and in another one",
     async () => {
       let rows = await measure();
-      for (let more = 1; more < measurementsMax && rows.some(isOver); more += 1)
+      for (let more = 1; more < measurementsMax && withFurtherRoundTrip(rows).length > 0; more += 1)
         rows = lowestOf(rows, await measure());
       expect(rows.length).toBe(2 * 6);
-      for (const row of rows)
-        expect(row.millis.p50, `${row.operation} in ${row.region}`).toBeLessThanOrEqual(targetMillis(row));
+      expect(withFurtherRoundTrip(rows)).toEqual([]);
     },
     4 * minute,
   );
