@@ -70,6 +70,21 @@ describe('DeliveryQueue', () => {
     expect(delivered).toEqual(['a', 'b', 'c']);
   });
 
+  it('lets other work run between two batches', async () => {
+    const order: string[] = [];
+    const queue = new DeliveryQueue({
+      ...{ bufferedBytesMax: 1_000_000, deliverBytesMax: 1, redeliverMillis: 1, onFailure: () => undefined },
+      deliver: (records) => {
+        order.push(namesOf(records));
+        setImmediate(() => order.push('other'));
+        return Promise.resolve();
+      },
+    });
+    await queue.push([record('a'), record('b')]);
+    await vi.waitUntil(() => order.length === 4, { interval: 1 });
+    expect(order).toEqual(['a', 'other', 'b', 'other']);
+  });
+
   it('delivers a failed batch again before any other', async () => {
     const { queue, delivered, end } = startQueue(wide);
     void queue.push([record('a')]);

@@ -78,10 +78,11 @@ export class DeliveryQueue {
   }
 
   async #deliverAll(): Promise<void> {
-    // A fetch pushes its partitions one after the other. Wait for all of them, so that they share a batch.
-    await new Promise((resolve) => void setImmediate(resolve));
-    while (this.#waiting.length > 0 && !this.#isClosed) {
+    while (this.#waiting.length > 0) {
+      // The partitions of one fetch share a batch, and requests are answered between the batches of a backlog.
+      await new Promise((resolve) => void setImmediate(resolve));
       const batch = this.#takeBatch();
+      if (batch.length === 0) break;
       this.#delivering = batch;
       await this.#deliver(batch);
       this.#delivering = [];

@@ -48,8 +48,8 @@ export const limits = {
   fetchBytesMax: 8 * 1024 * 1024,
   /** Fetching pauses when this much waits for `deliver`, including the records being delivered. */
   bufferedBytesMax: 8 * 1024 * 1024,
-  /** Records passed to one call of `deliver`. */
-  deliverBytesMax: 4 * 1024 * 1024,
+  /** Records passed to one call of `deliver`. It verifies their signatures without a pause, about 500 for short records. */
+  deliverBytesMax: 256 * 1024,
   /**
    * A broker without new records delays its response to a fetch by this time. Each request names all partitions, so frequent
    * ones keep an idle broker busy. Shorter than `requestMillisMax`, with time for a slow response.
