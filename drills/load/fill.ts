@@ -40,10 +40,13 @@ export async function fill(
 
 /** Reads the entities of `fill`, spread over all of them. */
 export class FilledReads {
+  private readonly entities: number;
   private readonly notFound: string[] = [];
   private found = 0;
 
-  constructor(private readonly entities: number) {}
+  constructor(entities: number) {
+    this.entities = entities;
+  }
 
   readonly read: Operation<typeof shop> = async (atoll, turn) => {
     const prime = 7_919;
