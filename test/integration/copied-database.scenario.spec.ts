@@ -124,8 +124,10 @@ async function expectJoinIsRefused(copy: RegionClient): Promise<void> {
   });
 }
 
-async function ownEventsIn(postgresUrl: string): Promise<number> {
-  const [row] = await execute(postgresUrl, 'select sum(last_seq)::int as events from atoll.shard_owner');
+/** Strong writes do not count: eu executes those of other regions if it wins an election, which a busy machine can cause. */
+async function ownWritesIn(postgresUrl: string): Promise<number> {
+  const count = `select count(*)::int as events from atoll.event_view where actor like 'eu~%' and entity_type = 'note'`;
+  const [row] = await execute(postgresUrl, count);
   return (row as { readonly events: number }).events;
 }
 
@@ -156,8 +158,8 @@ it.each(sized({ short: ['without'], full: ['without', 'with'] }))(
     const restart = async (): Promise<void> => {
       await expectJoinIsRefused(copy);
       await until(() => performance.now() >= restartAtMillis);
-      const lacking = (await ownEventsIn(stack.region('eu').postgresUrl)) - (await ownEventsIn(postgresUrl));
-      expect(lacking > 0, `the copy lacks ${lacking} events of eu`).toBe(writes);
+      const lacking = (await ownWritesIn(stack.region('eu').postgresUrl)) - (await ownWritesIn(postgresUrl));
+      expect(lacking > 0, `the copy lacks ${lacking} writes of eu`).toBe(writes);
       expect(load.failures.filter(({ region }) => region === 'eu')).toEqual([]);
 
       await stack.kill('eu', 'postgres');
