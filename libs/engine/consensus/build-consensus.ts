@@ -74,7 +74,7 @@ export function buildConsensus(
     strongReadRpc,
     consensusRpc,
     joining: new Joining(context, {
-      ...{ workQueue, owners, antiEntropy, successions, requests, memberships, peerTracker },
+      ...{ workQueue, owners, antiEntropy, successions, requests, memberships, leaders, peerTracker },
     }),
     removals: new Removals(context, {
       ...{ workQueue, antiEntropy, successions, requests, peerTracker, consensusRpc },

@@ -15,6 +15,7 @@ import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
 import type { KnownMemberships } from './known-memberships.js';
+import type { LeaderTracker } from './leader-tracker.js';
 
 export interface JoiningParts {
   readonly workQueue: WorkQueue;
@@ -23,6 +24,7 @@ export interface JoiningParts {
   readonly successions: Successions;
   readonly requests: PeerRequests;
   readonly memberships: KnownMemberships;
+  readonly leaders: Pick<LeaderTracker, 'ackOf' | 'learnDecided'>;
   readonly peerTracker: Pick<PeerTracker, 'lastHeartbeatMillisAgo'>;
 }
 
@@ -158,6 +160,8 @@ export class Joining {
     const { antiEntropy, owners, successions } = this.parts;
     progress.isOutdated = false;
     const succession = successions.ownSuccession(state);
+    // An epoch belongs to a decided membership. That of this epoch was decided before the responses.
+    const { membership } = state.strong.consensus.promised;
     const responses = await this.askAll(state, succession, progress);
     if (!responses || !successions.hasReadKafkaFor(state, succession)) return false;
     const respondedMillis = clock.monotonicMillis();
@@ -173,6 +177,7 @@ export class Joining {
     progress.lastSeqs = [...state.actors.lastSeqs].filter(([actor]) => succession.replaces.includes(actor));
     if (!(await this.permitVotes(state, responses)) || !isStoredByAll(progress.lastSeqs, responses))
       return false;
+    if (await this.applyNextMembership(state, membership)) return false;
     if (!(await until(() => covers(settledVector(state), progress.required))) || !mayContinue()) return false;
     if (clock.monotonicMillis() - respondedMillis > ageMillisMax) return false;
     await successions.joined(state);
@@ -219,6 +224,25 @@ export class Joining {
     }
     progress.waitsFor = needed.filter((other) => responses.get(other)?.isAccepted !== true);
     return progress.waitsFor.length === 0 ? responses : undefined;
+  }
+
+  /**
+   * Usually a leader reports what is decided. If all regions that may lead have new databases, there is none, and they cannot
+   * campaign before they know the membership of the epoch that they have promised.
+   *
+   * @param decided number of a membership that was decided before the other regions responded
+   * @returns whether a record was found
+   */
+  private async applyNextMembership(state: ShardState, decided: number): Promise<boolean> {
+    const { leaders, memberships } = this.parts;
+    if (state.shard !== memberships.systemShard || decided <= memberships.latest.number) return false;
+    // The region stores what all others stored, so its log has every event that was decided then.
+    const record = await memberships.nextRecord(state, leaders.ackOf(state).position);
+    // Afterwards, because a record may have been applied meanwhile.
+    await memberships.refresh();
+    if (!record || decided <= memberships.latest.number) return false;
+    leaders.learnDecided(state, record);
+    return true;
   }
 
   /** Regions that have not responded by now may never have been started. */

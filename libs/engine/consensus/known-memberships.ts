@@ -7,8 +7,9 @@ import {
   type Membership,
   type Memberships,
 } from '@atoll/core/consensus/membership.js';
-import { membershipEntity, readMemberships } from '@atoll/core/consensus/records.js';
+import { membershipEntity, readMemberships, strongEventOf } from '@atoll/core/consensus/records.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
+import { comparePositions, statusOf, type Position } from '@atoll/core/consensus/strong-log.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { SingleFlight } from '../runtime/single-flight.js';
@@ -80,6 +81,25 @@ export class KnownMemberships {
     if (this.observe(state, epoch)) return true;
     await this.refresh();
     return this.observe(state, epoch);
+  }
+
+  /**
+   * The position of the first membership record that is not applied, in the log of the system shard that ends at `end`.
+   *
+   * @throws LogUnavailable
+   */
+  async nextRecord({ strong }: ShardState, end: Position): Promise<Position | undefined> {
+    const { log, limits } = this.context;
+    const shard = this.systemShard;
+    const records: Position[] = [];
+    for (const { dot } of await log.unapplied({ shard, entity: membershipEntity, limit: undecidedMax })) {
+      const range = { shard, actor: dot.actor, from: dot.seq, limit: 1, bytesMax: limits.fetchBytesMax };
+      const [stored] = await log.range(range);
+      const record = stored && strongEventOf(stored.event);
+      if (record && statusOf(strong.consensus.termStarts, end, record) === 'decided')
+        records.push({ epoch: record.epoch, seq: record.seq });
+    }
+    return records.sort(comparePositions)[0];
   }
 
   private mayExist({ membership }: Epoch): boolean {

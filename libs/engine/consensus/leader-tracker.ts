@@ -274,6 +274,11 @@ export class LeaderTracker {
       this.applyDecided(state);
   }
 
+  /** A region that joins has concluded without a leader that the log is decided up to here. */
+  learnDecided(state: ShardState, decided: Position): void {
+    if (state.strong.advanceDecided(decided)) this.applyDecided(state);
+  }
+
   /** As the leader: counts the acks for its epoch. @returns whether more events are decided now */
   private countAcks(state: ShardState): boolean {
     const { strong } = state;

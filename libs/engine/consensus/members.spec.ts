@@ -4,6 +4,7 @@ import { firstMembership, type MemberChange } from '@atoll/core/consensus/member
 import { membershipEntity } from '@atoll/core/consensus/records.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
+import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import type { MembershipChangeResult, StrongMembers, WriteOutcome } from '../ports/service.js';
 
 const types = new Map([['payment', strongType('payment')]]);
@@ -230,4 +231,19 @@ describe('with two members', () => {
     const harness = await Harness.started(['us', 'eu', 'ap']);
     expect(await harness.failure(harness.change('us', remove('ap', true)))).toBe('invalid_request');
   });
+});
+
+it('the only member leads again after its database was restored to a moment before the others were removed', async () => {
+  const harness = await Harness.started(['us', 'eu', 'ap']);
+  const { world } = harness;
+  await harness.writeAll('ap', 'before');
+  const snapshot = snapshotOf(world, 'ap');
+  for (const region of ['us', 'eu']) await harness.change('ap', remove(region));
+  await harness.writeAll('ap', 'alone');
+  await world.converged();
+  await returnTo(world, snapshot);
+  const joined = world.clock.until(() => world.region('ap').refusal === undefined, 'ap has joined');
+  await expect(joined).resolves.toBeUndefined();
+  for (const id of harness.ids) expect(await harness.read('us', id)).toBe('alone');
+  await harness.writeAll('ap', 'after');
 });

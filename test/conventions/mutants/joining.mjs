@@ -3,6 +3,14 @@ import { engine } from './caught-by.mjs';
 /** Planted bugs in how a region continues with a new database, or without another region. */
 export const joiningMutants = [
   {
+    name: 'a new database waits for a leader to learn the membership in which only it may lead',
+    rule: '§9',
+    file: 'libs/engine/consensus/joining.ts',
+    find: 'leaders.learnDecided(state, record);',
+    replace: '',
+    caughtBy: engine('consensus/members.spec.ts', 'the only member leads again'),
+  },
+  {
     name: 'a region takes more events of an earlier database than any region stores',
     rule: '§9',
     file: 'libs/engine/replication/receiver.ts',
