@@ -351,9 +351,9 @@ export class AntiEntropy {
     const { missing, receiver } = this.parts;
     for (const [region, upTo] of [...range.sources]) {
       if (upTo < from) continue;
-      // Not fewer than the events of a record: only the last one has a proof.
       const { fetchEventsMax, fetchBytesMax: bytesMax } = limits;
-      // Of an earlier database, only what the region has reported counts.
+      // Only the last event of a record has a proof, so the limit is not below the length of one. Of an earlier database, only
+      // the reported events count: they end with a proof.
       const state = this.parts.workQueue.stateOf(range.shard);
       const isEarlier = state !== undefined && isReplaced(state.actors, range.actor);
       const limit = isEarlier ? Math.min(fetchEventsMax, upTo - from + 1) : fetchEventsMax;

@@ -160,7 +160,7 @@ export class Joining {
     const { antiEntropy, owners, successions } = this.parts;
     progress.isOutdated = false;
     const succession = successions.ownSuccession(state);
-    // An epoch belongs to a decided membership. That of this epoch was decided before the responses.
+    // Read before the requests: the membership of a promised epoch is decided, so the responses include its record.
     const { membership } = state.strong.consensus.promised;
     const responses = await this.askAll(state, succession, progress);
     if (!responses || !successions.hasReadKafkaFor(state, succession)) return false;
