@@ -1,4 +1,5 @@
 import { compareDots, regionOf, sameDot, sameRegion } from '@atoll/core/clocks/dot.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import {
   readCounterChange,
   type CounterAction,
@@ -6,12 +7,7 @@ import {
 } from '@atoll/core/crdt/escrow/counter-change.js';
 import type { CounterBounds } from '@atoll/core/crdt/escrow/escrow.js';
 import type { Event } from '@atoll/core/events/event.js';
-import {
-  commandsByDefinition,
-  concurrent,
-  includesCommand,
-  type DefinedCommand,
-} from './entity-definition.js';
+import { commandsByDefinition, includesCommand, type DefinedCommand } from './entity-definition.js';
 
 /** The value of a bounded counter by definition, over a whole set of events and without regard to cost. */
 export interface CounterByDefinition {
@@ -95,7 +91,7 @@ export function counterByDefinition(
   return { value, reserved, escrow };
 }
 
-/** Removes the commands of a holder that are concurrent with a revocation of its escrow. */
+/** Removes the commands whose canonical copy is of a holder, and concurrent with a revocation of its escrow. */
 function withoutDiscarded(commands: readonly DefinedCommand[], field: string): readonly DefinedCommand[] {
   const revocations = commands.flatMap((command) =>
     command.canonical.changes.flatMap((one) => {
@@ -103,8 +99,13 @@ function withoutDiscarded(commands: readonly DefinedCommand[], field: string): r
       return action?.kind === 'revoke' ? [{ command, holder: action.holder }] : [];
     }),
   );
-  const discards = (revocation: (typeof revocations)[number], command: DefinedCommand): boolean =>
-    sameRegion(command.canonical.dot.actor, revocation.holder) && concurrent(command, revocation.command);
+  const discards = (
+    { holder, command: { canonical: revocation } }: (typeof revocations)[number],
+    { canonical }: DefinedCommand,
+  ): boolean =>
+    sameRegion(canonical.dot.actor, holder) &&
+    !includes(canonical.context, revocation.dot) &&
+    !includes(revocation.context, canonical.dot);
   // A discarded revocation discards nothing. Generated histories ignore leases, so revocations can discard each other in a
   // cycle. Then the least dot counts.
   let remaining = revocations.toSorted((a, b) =>

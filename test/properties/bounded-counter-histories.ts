@@ -81,7 +81,42 @@ const anyOperation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 2, arbitrary: fc.record({ op: fc.constant('claim') }) },
 );
 
+const inOwnRegion = (region: number, op: string): CounterStep => ({
+  kind: 'do',
+  region,
+  origin: region,
+  operations: [{ op, by: 4 }],
+});
+
+const saleInAp: readonly CounterStep[] = [
+  { kind: 'do', region: 0, origin: 0, operations: [{ op: 'claim' }] },
+  inOwnRegion(0, 'increment'),
+  inOwnRegion(2, 'increment'),
+  { kind: 'gossip', without: 3, count: 30 },
+  inOwnRegion(2, 'spend'),
+];
+const retryInUs: CounterStep = { kind: 'retry', region: 0, command: 3 };
+const revocationOfAp: CounterStep = { kind: 'revoke', region: 0, holder: 2, stage: 5, isHolderLost: true };
+
+/**
+ * Region ap sells its 4 units and fails. The client retries the sale in us, which has 4 units too, and revokes those of ap.
+ * Random steps lead here once in 20,000 histories.
+ */
+export const retriedSales = {
+  before: [...saleInAp, retryInUs, revocationOfAp],
+  after: [...saleInAp, revocationOfAp, retryInUs],
+} satisfies Readonly<Record<string, readonly CounterStep[]>>;
+
+/** Random steps. Every tenth history begins with one of `retriedSales`. */
 export function counterSteps(lengthMax = 40): fc.Arbitrary<readonly CounterStep[]> {
+  const start = fc.oneof<fc.WeightedArbitrary<readonly CounterStep[]>[]>(
+    { weight: 9, arbitrary: fc.constant([]) },
+    { weight: 1, arbitrary: fc.constantFrom(...Object.values(retriedSales)) },
+  );
+  return fc.tuple(start, randomSteps(lengthMax)).map((parts) => parts.flat());
+}
+
+function randomSteps(lengthMax: number): fc.Arbitrary<readonly CounterStep[]> {
   const index = fc.nat(11);
   const kind = <K extends string>(name: K): fc.Arbitrary<K> => fc.constant(name);
   return fc.array(

@@ -72,7 +72,8 @@ export function checkCheckpoints(
       const next = advanced(type, log, { ...target, upTo, pending: [] });
       if (next.state !== stored.state) counts.checkpoints += 1;
       stored = restarted(type, next);
-      if (!canRebuildFrom(stored, above(log, next.state.seen))) throw new Error('the checkpoint is unusable');
+      if (!canRebuildFrom(type, stored, above(log, next.state.seen)))
+        throw new Error('the checkpoint is unusable');
     }
     if (random(8) === 0) {
       const pending = missing.slice(0, random(4));
@@ -80,7 +81,8 @@ export function checkCheckpoints(
       const usable = [...log, ...pending];
       for (const event of missing.slice(pending.length)) {
         if (!covers(lastOf(usable), event.context)) continue;
-        if (canRebuildFrom(prepared, above([...usable, event], prepared.state.seen))) usable.push(event);
+        if (canRebuildFrom(type, prepared, above([...usable, event], prepared.state.seen)))
+          usable.push(event);
       }
       compare(prepared, usable);
       if (pending.some(({ context }) => !covers(context, prepared.state.seen))) counts.prepared += 1;

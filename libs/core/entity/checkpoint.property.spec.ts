@@ -4,6 +4,8 @@ import {
   counterField,
   counterSteps,
   playCounterSteps,
+  retriedSales,
+  type CounterStep,
 } from '@atoll/test/properties/bounded-counter-histories.js';
 import { checkCheckpoints, noCheckpointCounts } from '@atoll/test/properties/checkpoint-checks.js';
 import { historySteps, type HistoryStep, playHistory } from '@atoll/test/properties/entity-histories.js';
@@ -92,3 +94,20 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     );
   });
 }
+
+test('a checkpoint does not keep a sale that a revocation discards although it has seen a duplicate', () => {
+  const type = typeOf(counterField, boundedCounter({ min: 0 }), 'update-wins');
+  const delivery: CounterStep = {
+    kind: 'do',
+    region: 0,
+    origin: 0,
+    operations: [{ op: 'increment', by: 1 }],
+  };
+  const steps = retriedSales.before.toSpliced(-1, 0, delivery, delivery, delivery);
+  const { events } = playCounterSteps(type, steps);
+  const bytesOf = (state: EntityState): string => canonicalText(encodeEntity(type, state));
+  const expectSame = (fromCheckpoint: EntityState, fromLog: EntityState): void =>
+    expect(bytesOf(fromCheckpoint)).toBe(bytesOf(fromLog));
+  for (let seed = 0; seed < 200; seed += 1)
+    checkCheckpoints(type, events, { seed, counts: noCheckpointCounts(), expectSame });
+});

@@ -11,7 +11,9 @@ import {
   withoutDots,
   type VersionVector,
 } from '../clocks/version-vector.js';
-import { commandKey, groupIntoCommands } from '../crdt/duplicates.js';
+import { commandKey, groupIntoCommands, withWholeCommands } from '../crdt/duplicates.js';
+import { isBoundedCounter } from '../crdt/escrow/bounded-counter.js';
+import type { Escrow } from '../crdt/escrow/escrow.js';
 import { needsRebuild } from '../crdt/policy.js';
 import { storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
@@ -52,10 +54,33 @@ export function decodeCheckpoint(type: EntityType, json: Json): Checkpoint {
 }
 
 /** Whether an entity can be rebuilt from a checkpoint with these events above it. */
-export function canRebuildFrom({ state: { seen }, known }: Checkpoint, events: readonly Event[]): boolean {
-  const added = lastOf(events, seen);
+export function canRebuildFrom(
+  type: EntityType,
+  { state, known }: Checkpoint,
+  events: readonly Event[],
+): boolean {
+  const hasSeenState = (event: Event): boolean =>
+    covers(event.context, state.seen) && !(revokes(type, event) && lacksCanonicalCopy(event, state));
   return (
-    covers(added, known) && events.every(({ dot, context }) => includes(known, dot) || covers(context, seen))
+    covers(lastOf(events, state.seen), known) &&
+    events.every((event) => includes(known, event.dot) || hasSeenState(event))
+  );
+}
+
+/** A state can contain a command by a duplicate. A revocation that has seen only that one discards the command. */
+function lacksCanonicalCopy({ context }: Event, { copies }: EntityState): boolean {
+  return [...copies.values()].some(([canonical]) => canonical && !includes(context, canonical));
+}
+
+function revokes(type: EntityType, event: Event): boolean {
+  const changes = event.changes.filter(({ field }) => isBoundedCounter(fieldOf(type, field).policy));
+  return removesSomething(type, { kind: 'update', changes });
+}
+
+function hasRevocations(type: EntityType, { fields }: EntityState): boolean {
+  return [...fields].some(
+    ([name, field]) =>
+      isBoundedCounter(fieldOf(type, name).policy) && (field as Escrow).revocations.completed.length > 0,
   );
 }
 
@@ -83,9 +108,11 @@ export interface PageRequest {
 export function* advanceCheckpoint(
   type: EntityType,
   from: Checkpoint,
-  { upTo, current, pending }: CheckpointTarget,
+  { current, pending, ...target }: CheckpointTarget,
   pageSize: number,
 ): Generator<PageRequest, Checkpoint, readonly Event[]> {
+  // A later revocation may have seen only a duplicate of a command, and then discards it.
+  const upTo = withWholeCommands(target.upTo, current.copies);
   const known = lastOf(pending, current.seen);
   const retried = new Set(pending.map(commandKey));
   /** Events of later pages that matter for earlier ones. Absent while all unread events have seen what the state gets. */
@@ -97,7 +124,10 @@ export function* advanceCheckpoint(
     const end = new Map(unread.map(({ dot }) => [dot.actor, dot.seq]));
     const read = new Map([...upTo].map(([actor, seq]) => [actor, Math.min(seq, end.get(actor) ?? seq)]));
     const events = [...page, ...pending, ...(later ?? [])].filter(({ dot }) => includes(known, dot));
-    const next = stateAfter(type, events, later ? read : seenByAll(unread, read, state.seen), state);
+    // An unread revocation can discard a command of which it has seen a duplicate.
+    const mayBeRevoked = unread.length > 0 && hasRevocations(type, current);
+    const certain = later ? read : mayBeRevoked ? emptyVector : seenByAll(unread, read, state.seen);
+    const next = stateAfter(type, events, certain, state);
     const isLeft = page.some(({ dot }) => includes(upTo, dot) && !includes(next.seen, dot));
     if (unread.length === 0 || (covers(read, upTo) && (later || !isLeft))) return { state: next, known };
     if (next !== state) limit = pageSize;

@@ -307,7 +307,7 @@ export class WorkingEntity {
   ): { readonly start: EntityState; readonly events: readonly Event[] } {
     // Events that have seen everything make the current state a checkpoint.
     if (
-      canRebuildFrom({ state: this.state, known: this.state.seen }, added) &&
+      canRebuildFrom(type, { state: this.state, known: this.state.seen }, added) &&
       canStartFrom(type, this.state)
     )
       return { start: this.state, events: added };
@@ -320,7 +320,7 @@ export class WorkingEntity {
     };
     prepare(this.state.events - start.events);
     const events = [...this.eventsAbove(start.seen), ...added];
-    if (canRebuildFrom(checkpoint, events)) return { start, events };
+    if (canRebuildFrom(type, checkpoint, events)) return { start, events };
     prepare(this.state.events);
     return { start: emptyEntity, events: [...this.eventsAbove(emptyVector), ...added] };
   }

@@ -2,6 +2,7 @@ import type { EntityTypes, EntityType } from '@atoll/core/entity/entity-type.js'
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import type { Command } from '../ports/service.js';
 import { regionOf, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { canonicalDotOf } from '@atoll/core/crdt/duplicates.js';
 import { votersAgainst, type PendingRevocation } from '@atoll/core/crdt/escrow/revocation.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
@@ -60,8 +61,9 @@ export function revocationVoters(type: EntityType, state: EntityState, actor: Ac
     .map(regionOf);
 }
 
-/** Whether a revocation has discarded the event: then its change of the counters has no effect in any region. */
-export function isDiscarded(type: EntityType, state: EntityState, dot: Dot): boolean {
+/** Whether a revocation has discarded the event's command: then its change of the counters has no effect in any region. */
+export function isDiscarded(type: EntityType, state: EntityState, copy: Dot): boolean {
+  const dot = canonicalDotOf(copy, state.copies);
   for (const { revocations } of escrowIn(type, state))
     if (revocations.discarded.some((one) => sameDot(one, dot))) return true;
   return false;

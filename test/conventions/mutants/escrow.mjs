@@ -142,13 +142,20 @@ export const escrowMutants = [
     name: 'a change that is concurrent with a revocation counts',
     rule: 'INV-12',
     file: 'libs/core/crdt/escrow/revocation.ts',
-    find: 'return completed.some((one) => sameRegion(one.holder, dot.actor) && !covers(one.dot));',
-    replace:
-      'return completed.some((one) => sameRegion(one.holder, dot.actor) && covers(one.dot) && !covers(dot));',
+    find: 'return completed.some((one) => sameRegion(one.holder, dot.actor) && !includes(context, one.dot));',
+    replace: 'return completed.some((one) => sameRegion(one.holder, dot.actor) && includes(context, dot));',
     caughtBy: core(
       'crdt/escrow/revocation.spec.ts',
       'is discarded if the holder had not seen the revocation',
     ),
+  },
+  {
+    name: 'a revocation keeps a command of which it has seen only a duplicate',
+    rule: 'INV-12',
+    file: 'libs/core/crdt/escrow/revocation.ts',
+    find: '!includes(change.event.context, event.dot)',
+    replace: '!change.covers(event.dot)',
+    caughtBy: core('crdt/escrow/bounded-counter.property.spec.ts', 'retried before a revocation'),
   },
   {
     name: 'a region votes for two successors at once',

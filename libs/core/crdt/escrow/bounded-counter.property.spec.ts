@@ -5,6 +5,7 @@ import {
   counterField,
   counterSteps,
   playCounterSteps,
+  retriedSales,
 } from '@atoll/test/properties/bounded-counter-histories.js';
 import { hasCopies, inRandomOrder, randomBelow } from '@atoll/test/properties/entity-histories.js';
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
@@ -114,3 +115,19 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
     );
   });
 });
+
+test.each(Object.entries(retriedSales))(
+  'INV-12: a sale that was retried %s a revocation does not spend the revoked units when its first copy arrives',
+  (_order, steps) => {
+    const policy = boundedCounter({ min: 0 });
+    const fields = new Map([[counterField, { policy }]]);
+    const type: EntityType = {
+      ...{ name: 'sample', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+      fields,
+    };
+    const { events } = playCounterSteps(type, steps);
+    expect(hasCopies(events)).toBe(true);
+    const { state } = events.reduce(receive, emptyReplica(type));
+    expect(policy.value(state.fields.get(counterField) as Escrow)).toEqual({ value: 8, escrow: { us: 8 } });
+  },
+);

@@ -145,7 +145,7 @@ type Change = StampedChange<BoundedCounterChange>;
 function apply(escrow: Escrow, stamped: Change, options: Options): Escrow | NeedsRebuild {
   // A revocation discards earlier changes of the holder, which the balances do not distinguish.
   if (stamped.change.action.kind === 'revoke') return needsRebuild;
-  if (isDiscarded(escrow.revocations.completed, stamped)) return discard(escrow, stamped.dot);
+  if (isDiscarded(escrow.revocations.completed, stamped.event)) return discard(escrow, stamped.dot);
   return applyChange(escrow, stamped, options);
 }
 
@@ -154,7 +154,7 @@ function rebuild(log: readonly Change[], options: Options, start = emptyEscrow):
   let escrow = start;
   for (const stamped of log) {
     if (!stamped.isEffective) continue;
-    const isWithout = discarded.has(stamped) || isDiscarded(start.revocations.completed, stamped);
+    const isWithout = discarded.has(stamped) || isDiscarded(start.revocations.completed, stamped.event);
     escrow = isWithout ? discard(escrow, stamped.dot) : applyChange(escrow, stamped, options);
   }
   return escrow;

@@ -75,8 +75,7 @@ describe('an event after a revocation', () => {
   /** An event that has seen the given events and the earlier ones of its own actor. */
   const event = (dot: Dot, ...seen: readonly Dot[]) => ({
     dot,
-    covers: ({ actor, seq }: Dot) =>
-      [{ ...dot, seq: dot.seq - 1 }, ...seen].some((one) => one.actor === actor && seq <= one.seq),
+    context: new Map([{ ...dot, seq: dot.seq - 1 }, ...seen].map(({ actor, seq }) => [actor, seq])),
   });
 
   it('is discarded if the holder had not seen the revocation', () => {

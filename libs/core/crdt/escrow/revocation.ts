@@ -1,4 +1,5 @@
 import { compareDots, sameDot, sameRegion, type Actor, type Dot } from '../../clocks/dot.js';
+import { includes } from '../../clocks/version-vector.js';
 import type { Json, JsonObject } from '../../encoding/json.js';
 import type { StampedChange } from '../policy.js';
 import { decodeDot, encodeDot, storedArray, storedObject, storedString } from '../state-codec.js';
@@ -145,12 +146,17 @@ export function decodeRevocations(json: Json): Revocations {
 }
 
 type Change = StampedChange<BoundedCounterChange>;
-type ChangeCausality = Pick<Change, 'dot' | 'covers'>;
+
+/**
+ * Of a retried command only the canonical copy is compared with a revocation. That copy spends the holder's escrow, whatever
+ * the other copies have seen, and whichever of them the successor has seen.
+ */
+type CanonicalCopy = Pick<Change['event'], 'dot' | 'context'>;
 
 interface Revocation {
   readonly change: Change;
   /** True for a change of the holder that is concurrent with the revocation. */
-  readonly discards: (other: ChangeCausality) => boolean;
+  readonly discards: (other: Change) => boolean;
 }
 
 /**
@@ -163,8 +169,9 @@ export function findDiscarded(log: readonly Change[]): ReadonlySet<Change> {
   const revocations = log.flatMap((change): readonly Revocation[] => {
     const { action } = change.change;
     if (action.kind !== 'revoke') return [];
-    const discards = (other: ChangeCausality): boolean =>
-      sameRegion(other.dot.actor, action.holder) && !other.covers(change.dot) && !change.covers(other.dot);
+    const completed = [{ holder: action.holder, dot: change.dot }];
+    const discards = ({ event }: Change): boolean =>
+      isDiscarded(completed, event) && !includes(change.event.context, event.dot);
     return [{ change, discards }];
   });
   if (revocations.length === 0) return noChanges;
@@ -195,7 +202,7 @@ function effectiveRevocations(revocations: readonly Revocation[]): readonly Revo
 /** True if a new event is discarded by a completed revocation. No revocation in the state can have seen the new event. */
 export function isDiscarded(
   completed: readonly CompletedRevocation[],
-  { dot, covers }: ChangeCausality,
+  { dot, context }: CanonicalCopy,
 ): boolean {
-  return completed.some((one) => sameRegion(one.holder, dot.actor) && !covers(one.dot));
+  return completed.some((one) => sameRegion(one.holder, dot.actor) && !includes(context, one.dot));
 }
