@@ -4,7 +4,11 @@
  */
 import { writeFileSync } from 'node:fs';
 
-const reasonOf = ([error]) => error?.message?.split('\n', 1)[0] || 'no reason given';
+/** The first line of the error. Of a property also the second one, which has the seed that repeats the failure. */
+function reasonOf([error]) {
+  const [first, second] = error?.message?.split('\n', 2) ?? [];
+  return second?.startsWith('{ seed:') ? `${first} ${second}` : first || 'no reason given';
+}
 
 export default class TotalsReporter {
   onTestRunEnd(modules, unhandledErrors) {

@@ -8,7 +8,7 @@ import {
 } from '@atoll/test/properties/entity-histories.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
-import { covers, includes, join } from '../clocks/version-vector.js';
+import { covers, emptyVector, includes, join, type VersionVector } from '../clocks/version-vector.js';
 import { custom, text } from '../crdt/policies.js';
 import type { AnyPolicy, Operation } from '../crdt/policy.js';
 import type { Event } from '../events/event.js';
@@ -45,15 +45,21 @@ const cases: Readonly<
 
 /**
  * The events that a region can have without a copy of a command that it executed itself later, and with everything that
- * the region of that copy had seen.
+ * the region and the client of that copy had seen. A real retry repeats `observed`; in a history it can have an older one.
  */
 function withoutEarlierCopy(events: readonly Event[], copy: Event): readonly Event[] | undefined {
   const known = events.filter((event) => event !== copy && !includes(event.context, copy.dot));
   const others = copiesAmong(known, copy);
   const later = known.filter(({ dot }) => others.includes(dot));
-  const seen = later.reduce((vector, { context }) => join(vector, context), new Map() as Event['context']);
+  const addsNothing = (vectorOf: (event: Event) => VersionVector): boolean =>
+    covers(
+      later.map(vectorOf).reduce((a, b) => join(a, b), emptyVector),
+      vectorOf(copy),
+    );
   const isEarlier = later.some(({ time }) => compareTimes(time, copy.time) > 0);
-  return isEarlier && covers(seen, copy.context) ? known : undefined;
+  const hasSeenLess =
+    addsNothing(({ context }) => context) && addsNothing(({ observed, context }) => observed ?? context);
+  return isEarlier && hasSeenLess ? known : undefined;
 }
 
 const typeWith = (name: string, policy: AnyPolicy, onDelete: EntityType['onDelete']): EntityType => ({
