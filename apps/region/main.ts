@@ -55,7 +55,8 @@ async function run(): Promise<void> {
  */
 async function startAgain(region: RunningRegion, log: Log): Promise<void> {
   log('warn', 'the region uses another database: the process starts again');
-  await Promise.race([region.stop(), pause(restartMillisMax)]);
+  const stopping = region.stop().catch((error: unknown) => log('warn', 'stopping has failed', { error }));
+  await Promise.race([stopping, pause(restartMillisMax)]);
   process.execve?.(
     process.execPath,
     [process.execPath, ...process.execArgv, ...process.argv.slice(1)],

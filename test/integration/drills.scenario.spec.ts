@@ -34,8 +34,9 @@ describe('drills on three regions', () => {
     full: { stepSeconds: 5, perSecond: shopUnderLoad.perSecond },
   });
   let atoll: TestAtoll<typeof shop>;
+  const progress: string[] = [];
   beforeAll(async () => {
-    atoll = await startAtoll(shopUnderLoad);
+    atoll = await startAtoll({ ...shopUnderLoad, onProgress: (line) => progress.push(line) });
   }, startMillisMax);
   afterAll(() => atoll?.stop());
 
@@ -49,7 +50,7 @@ describe('drills on three regions', () => {
       const expectations = { ...guarantees, failedRequests: 0 };
       const short = { ...plan, stepSeconds, perSecond, expect: expectations };
       const report = await rehearse({ name, plan: short }, atoll);
-      expect(report.failures).toEqual([]);
+      expect(report.failures, progress.slice(-20).join('\n')).toEqual([]);
       expect(report.total.acknowledgedWrites).toBeGreaterThan(perSecond);
     },
     startMillisMax,

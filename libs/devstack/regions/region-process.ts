@@ -21,6 +21,8 @@ export interface RegionProcess extends RegionAddress {
   readonly pid: number;
   readonly logFile: string;
   isRunning(): boolean;
+  /** After the process has exited with an error: its exit code and the end of its log. */
+  failure(): string | undefined;
   signal(name: NodeJS.Signals): void;
   /** Sends SIGKILL, and waits until the process has ended. */
   kill(): Promise<void>;
@@ -72,6 +74,10 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
     pid: child.pid ?? 0,
     logFile: options.logFile,
     isRunning,
+    failure: () =>
+      child.exitCode === null || child.exitCode === 0
+        ? undefined
+        : `exit code ${child.exitCode}. The end of its log:\n${endOfLog(options.logFile)}`,
     ended,
     signal: (name) => void child.kill(name),
     async kill() {
@@ -119,11 +125,14 @@ async function waitUntilReady(
     outcome === 'late'
       ? `was not ready after ${Math.round(options.readyMillisMax / 1000)} s`
       : 'exited while starting';
-  const tail = readFileSync(options.logFile, 'utf8').trim().split('\n').slice(-15).join('\n');
   throw new DevStackError(
     'start_failed',
-    `region process ${options.name} ${what}. The end of its log:\n${tail}`,
+    `region process ${options.name} ${what}. The end of its log:\n${endOfLog(options.logFile)}`,
   );
+}
+
+function endOfLog(logFile: string): string {
+  return readFileSync(logFile, 'utf8').trim().split('\n').slice(-15).join('\n');
 }
 
 function isReadyLine(line: string): boolean {

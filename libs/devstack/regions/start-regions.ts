@@ -143,7 +143,10 @@ function planServices(
       if (index === 0) await stack.serviceRuns(region, true);
       void started.ended.then(() => {
         if (index === 0) void stack.serviceRuns(region, false);
-        if (!stopping.aborted) onStep(`region process ${name} has exited; its log is ${logFile}`, 0);
+        if (stopping.aborted) return;
+        onStep(`region process ${name} has exited; its log is ${logFile}`, 0);
+        const failure = started.failure();
+        if (failure !== undefined) onStep(`region process ${name} has failed with ${failure}`, 0);
       });
       return started;
     };

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
-import { CommitRefused, LogUnavailable } from '@atoll/engine/ports/event-log.js';
+import { CommitRefused, CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 
 const wait = { maxWaitMillis: 2_000 };
@@ -50,6 +50,20 @@ describe('a command', () => {
     expect(second.dot).toEqual(first.dot);
     const read = await world.run(eu.read({ type: 'likes', id: 'a' }, wait));
     expect(read.value).toMatchObject({ count: 1 });
+  });
+
+  it('is not acknowledged, and ends no process, if an earlier state of the database returns during its commit', async () => {
+    const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 1 });
+    const write = (): Promise<unknown> =>
+      world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    const database = world.databases.get('eu')!;
+    const snapshot = database.copy();
+    await write();
+    database.commit = () => {
+      Object.assign(database.shard(0), snapshot.shard(0));
+      throw new CommitUnknown('the connection was lost');
+    };
+    await expect(write()).rejects.toThrow('it is not known whether the command was stored');
   });
 
   it('fails alone when the database refuses it', async () => {

@@ -280,7 +280,8 @@ export class Executor {
       }
       const { state } = decision.work.queues;
       const claim = await this.raiseOwnerEpoch(state);
-      if (claim.kind === 'lost') {
+      // A database that was restored meanwhile can have the same owner epoch, and an earlier batch.
+      if (claim.kind === 'lost' || claim.fence.batch < commit.fence.batch) {
         this.rejectCommands(
           decision.work.items,
           new OperatingError(

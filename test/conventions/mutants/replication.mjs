@@ -78,8 +78,8 @@ export const replicationMutants = [
     name: 'an entity is rebuilt from a checkpoint that a late event had not seen',
     rule: '§4',
     file: 'libs/core/entity/checkpoint.ts',
-    find: 'includes(known, dot) || covers(context, seen)',
-    replace: 'includes(known, dot) || covers(context, context)',
+    find: 'covers(event.context, state.seen) &&',
+    replace: 'covers(event.context, event.context) &&',
     caughtBy: core('entity/checkpoint.property.spec.ts', 'counter, update-wins'),
   },
   {
@@ -229,6 +229,17 @@ export const replicationMutants = [
     find: 'const committed = claim.fence.batch === commit.fence.batch + 1;',
     replace: 'const committed = claim.fence.batch >= commit.fence.batch;',
     caughtBy: simulation,
+  },
+  {
+    name: 'a database that was restored during a commit ends the process',
+    rule: '§2',
+    file: 'libs/engine/executor/executor.ts',
+    find: ' || claim.fence.batch < commit.fence.batch',
+    replace: '',
+    caughtBy: engine(
+      'executor/executor.spec.ts',
+      'an earlier state of the database returns during its commit',
+    ),
   },
   {
     name: 'one refused command fails the other commands of its batch',
