@@ -52,9 +52,9 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
     joining: () => undefined,
     restart: () => undefined,
   });
-  /** Runs the command with `--apply`. `meanwhile` happens a second later. */
-  const apply = async (meanwhile: () => void = () => undefined) => {
-    clock.after(1_000, meanwhile);
+  /** Runs the command with `--apply`. `meanwhile` happens once in each of the next ten seconds. */
+  const apply = async (meanwhile: (second: number) => void = () => undefined) => {
+    for (let second = 1; second <= 10; second += 1) clock.after(second * 1_000, () => meanwhile(second));
     const running = command.run(true);
     running.catch(() => undefined);
     await clock.advance(30_000);
@@ -106,20 +106,28 @@ it('does not store the many databases that another region makes up', async () =>
   expect(world.replaces).toBeUndefined();
 });
 
+const receives = (count: number): Answer => ({ renewals: signRenewals({ actor: 'eu~2', count }, signing()) });
+
 it('is refused while another region receives heartbeats of the earlier database', async () => {
-  const receives = (count: number): Answer => ({
-    renewals: signRenewals({ actor: 'eu~2', count }, signing()),
-  });
   const { world, apply } = commanded({ us: receives(8) });
-  await expect(apply(() => (world.answers['us'] = receives(9)))).rejects.toThrow(/is in use/);
+  await expect(apply((second) => (world.answers['us'] = receives(8 + second)))).rejects.toThrow(/is in use/);
   expect(await apply()).toMatchObject({ isApplied: true });
 });
 
 it('is refused while processes run on this database', async () => {
   const { world, apply } = commanded({ us: {} });
-  await expect(apply(() => (world.state = { ...world.state, renewals: 8 }))).rejects.toThrow(
+  await expect(apply((second) => (world.state = { ...world.state, renewals: 7 + second }))).rejects.toThrow(
     /another process uses this database/,
   );
+});
+
+it('is not refused because of the last renewal and heartbeat of a process that has just stopped', async () => {
+  const { world, apply } = commanded({ us: receives(7) });
+  const arrive = (): void => {
+    world.answers['us'] = receives(8);
+    world.state = { ...world.state, renewals: 8 };
+  };
+  expect(await apply(arrive)).toMatchObject({ isApplied: true });
 });
 
 it('is refused while a region is silent that the others have not removed', async () => {

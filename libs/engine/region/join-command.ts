@@ -66,6 +66,16 @@ export class JoinCommand {
    *   database_replaced if this database has other events than the other regions under the same numbers
    */
   async run(apply: boolean): Promise<JoinReport> {
+    try {
+      return await this.attempt(apply);
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code !== 'precondition_failed') throw error;
+      // The last renewal or heartbeat of a process that has just stopped looks like a database that is in use, but only once.
+      return this.attempt(apply);
+    }
+  }
+
+  private async attempt(apply: boolean): Promise<JoinReport> {
     const { database, guard, identity, joining, restart } = this.parts;
     const state = await this.readWhenChecked();
     if (state.actor !== identity.actor) restart();
