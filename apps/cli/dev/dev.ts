@@ -60,9 +60,9 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   const declaration = await loadDeclaration(requireDeclaration(flags.config ?? context.defaultDeclaration));
 
   if (flags.untilStdinEnds === true) stopWhenInputEnds();
-  output.say(
-    `Process ${process.pid}. To stop everything, press Ctrl-C, or run \`${stopCommand(context, flags)}\`.`,
-  );
+  // With free ports, the command is known only after the start.
+  const orCommand = flags.portBase === 0 ? '' : `, or run \`${stopCommand(context, flags)}\``;
+  output.say(`Process ${process.pid}. To stop everything, press Ctrl-C${orCommand}.`);
   const startedAt = performance.now();
   const print = (step: string, millis: number): void => output.say(stepLine(startedAt, step, millis));
   const running = await startRegions({
