@@ -33,6 +33,7 @@ const suites = process.argv.includes('--scenarios')
   ? [
       { name: 'simulation', run: runScenarios('simulation') },
       { name: 'integration', run: runScenarios('integration') },
+      { name: 'packages', run: runScenarios('packages') },
     ]
   : [
       { name: 'unit, properties and conventions', run: run('unit', 'properties', 'conventions') },

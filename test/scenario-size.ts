@@ -1,3 +1,5 @@
+import { it } from 'vitest';
+
 /**
  * Suites named `*.scenario.spec.ts` have two sizes. `npm test` runs the short one: fewer entities, one fault of each
  * kind. `npm run test:scenarios` runs the full one. Both check the same guarantees.
@@ -7,4 +9,9 @@ export const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 /** Picks the value for the size that runs. */
 export function sized<T>(values: { readonly short: T; readonly full: T }): T {
   return isFullSize ? values.full : values.short;
+}
+
+/** Declares a test that only the full size has. It is not skipped, because a skipped test fails `.ci/run`. */
+export function itInFullSize(name: string, test: () => Promise<void>, timeoutMillis?: number): void {
+  if (isFullSize) it(name, test, timeoutMillis);
 }

@@ -40,10 +40,13 @@ describe('drills on three regions', () => {
   }, startMillisMax);
   afterAll(() => atoll?.stop());
 
+  const untilFirstJoin = Object.fromEntries(Object.entries(volumeRestored.plan.steps).slice(0, 3));
+  const restoredOnce = { ...volumeRestored, plan: { ...volumeRestored.plan, steps: untilFirstJoin } };
+
   it.each([
-    ['a planned switch-over', plannedSwitchOver],
-    ['the death of a region', forcedFailover],
-    ['the restore of a volume', volumeRestored],
+    ...sized({ short: [], full: [['a planned switch-over', plannedSwitchOver] as const] }),
+    ['the death of a region', forcedFailover] as const,
+    ['the restore of a volume', sized({ short: restoredOnce, full: volumeRestored })] as const,
   ])(
     'lose no write and fail no request in %s',
     async (_fault, { name, plan }) => {

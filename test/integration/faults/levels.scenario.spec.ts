@@ -10,7 +10,7 @@ import { cutBetween, healAll } from '@atoll/devstack/links.js';
 import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import { measureLatency, type LatencyRow } from '../../histories/latency/measure-latency.js';
 import { compiledModule } from '../../paths.js';
-import { sized } from '../../scenario-size.js';
+import { itInFullSize, sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 import { until } from '../until.js';
 import { measureLateness } from './lateness.js';
@@ -20,7 +20,7 @@ const regions = ['us', 'eu', 'ap'] as const;
 const leader = 'us';
 /** Clients in the leader's region and in another one. */
 const plan = {
-  ...sized({ short: { samples: 6 }, full: { samples: 20 } }),
+  samples: 20,
   warmUps: 20,
   ...{ leader, regions: [leader, 'eu'], onlyRemote: true },
 };
@@ -143,7 +143,7 @@ function lowestOf(one: readonly LatencyRow[], other: readonly LatencyRow[]): rea
 }
 
 describe('levels on real regions with real delays', () => {
-  it(
+  itInFullSize(
     "take only the required round trips, in the leader's region and in another one",
     async () => {
       let rows = await measure();

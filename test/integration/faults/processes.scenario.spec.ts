@@ -12,6 +12,11 @@ import { convergeAndCheck, startSteadyLoad, type SteadyLoad } from './steady-loa
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'];
 const shards = 16;
+/** `transport.scenario.spec.ts` and `surface.it.spec.ts` kill Kafka in both sizes. */
+const targets = sized<readonly Kill['target'][]>({
+  short: ['service', 'postgres'],
+  full: ['service', 'postgres', 'kafka'],
+});
 const killsOfEachKind = sized({ short: 1, full: 4 });
 /** Longer than the lease of a shard, so that the other process has taken over. */
 const pausedMillis = sized({ short: 4_000, full: 20_000 });
@@ -41,7 +46,7 @@ interface Kill {
 function planKills(seed: number): readonly Kill[] {
   const random = seeded(seed);
   const pick = <T>(choices: readonly T[]): T => choices[Math.floor(random() * choices.length)] as T;
-  return (['service', 'postgres', 'kafka'] as const)
+  return targets
     .flatMap((target) => Array.from({ length: killsOfEachKind }, () => ({ target, order: random() })))
     .toSorted((a, b) => a.order - b.order)
     .map(({ target }, index) => {

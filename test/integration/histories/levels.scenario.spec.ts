@@ -9,7 +9,7 @@ import { buildPorcupine, type Porcupine } from '../../histories/porcupine-progra
 import { recordHistories } from '../../histories/record-history.js';
 import { withStaleRead } from '../../histories/stale-read.js';
 import { compiledModule } from '../../paths.js';
-import { isFullSize, sized } from '../../scenario-size.js';
+import { isFullSize, itInFullSize, sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
 
 const minute = 60_000;
@@ -126,23 +126,22 @@ function countAnomalies({ operations }: History): Readonly<Record<string, number
 }
 
 // The short size checks the same with a planted stale read: see `expectStaleReadIsFound`.
-if (isFullSize)
-  it(
-    'without session tokens, the same faults cause anomalies that every checker finds',
-    async () => {
-      const plan = historyPlans.find(({ name }) => name === 'eventual') as HistoryPlan;
-      const load: Load = { clients: 72, operations: 4_000, perSecond: 800 };
-      let anomalies: Readonly<Record<string, number>> = {};
-      // Whether a client reads at the moment of a cut is a matter of chance.
-      for (let attempt = 1; attempt <= 5; attempt += 1) {
-        const request = { plan, run: `control-${seed}-${attempt}`, operationsMin, ...load };
-        const [history] = await recordHistories([request], {
-          ...{ harness, faults: faultPlans.links, seed: seed + attempt, millisMax },
-        });
-        anomalies = countAnomalies(history as History);
-        if (Math.min(...Object.values(anomalies)) > 0) break;
-      }
-      for (const [checker, count] of Object.entries(anomalies)) expect(count, checker).toBeGreaterThan(0);
-    },
-    10 * minute,
-  );
+itInFullSize(
+  'without session tokens, the same faults cause anomalies that every checker finds',
+  async () => {
+    const plan = historyPlans.find(({ name }) => name === 'eventual') as HistoryPlan;
+    const load: Load = { clients: 72, operations: 4_000, perSecond: 800 };
+    let anomalies: Readonly<Record<string, number>> = {};
+    // Whether a client reads at the moment of a cut is a matter of chance.
+    for (let attempt = 1; attempt <= 5; attempt += 1) {
+      const request = { plan, run: `control-${seed}-${attempt}`, operationsMin, ...load };
+      const [history] = await recordHistories([request], {
+        ...{ harness, faults: faultPlans.links, seed: seed + attempt, millisMax },
+      });
+      anomalies = countAnomalies(history as History);
+      if (Math.min(...Object.values(anomalies)) > 0) break;
+    }
+    for (const [checker, count] of Object.entries(anomalies)) expect(count, checker).toBeGreaterThan(0);
+  },
+  10 * minute,
+);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { loadHistory } from '@atoll/verify/history/history-recorder.js';
 import { repositoryRoot } from '../../paths.js';
-import { isFullSize } from '../../scenario-size.js';
+import { itInFullSize } from '../../scenario-size.js';
 
 let directory: string;
 beforeAll(async () => {
@@ -46,11 +46,12 @@ it('`npm run histories` writes a complete history that can be exported', async (
   expect((await readFile(exported, 'utf8')).length).toBeGreaterThan(10_000);
 });
 
-// The short size tests the parts: `latency-report.spec.ts` the report, `faults/levels.scenario.spec.ts` the measurement.
-if (isFullSize)
-  it('`npm run histories -- --latency` writes a table and a plot of the latency of each level', async () => {
+itInFullSize(
+  '`npm run histories -- --latency` writes a table and a plot of the latency of each level',
+  async () => {
     expect(await histories('--latency', '2')).toContain('| read, eventual |');
     expect(await readFile(join(directory, 'levels.svg'), 'utf8')).toMatch(/^<svg [\s\S]*<\/svg>\n$/);
     const report = JSON.parse(await readFile(join(directory, 'levels.json'), 'utf8')) as { rows: unknown[] };
     expect(report.rows.length).toBeGreaterThan(10);
-  });
+  },
+);

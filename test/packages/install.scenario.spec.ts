@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { repositoryRoot } from '../paths.js';
+import { itInFullSize } from '../scenario-size.js';
 
 /** Installs run on a busy machine and may fetch packages. */
 const installMillisMax = 600_000;
@@ -123,6 +124,13 @@ beforeAll(async () => {
 
 afterAll(() => rm(scratch, { recursive: true, force: true }));
 
+async function installShop(name: string): Promise<string> {
+  const shop = join(scratch, name);
+  await cp(join(repositoryRoot, 'examples', 'shop'), shop, { recursive: true });
+  await run('npm', ['install', ...installOptions, ...tarballs.values()], shop);
+  return shop;
+}
+
 describe('the published packages, installed outside the repository', () => {
   it('compile a declaration and what is typed by it', async () => {
     await writeFile(join(service, 'client.ts'), typedClient);
@@ -143,14 +151,19 @@ describe('the published packages, installed outside the repository', () => {
   );
 
   it(
-    'run the example shop with Nest 11 and Jest in CommonJS, and with the current Nest',
+    'run the example shop with Nest 11 and Jest in CommonJS',
     async () => {
-      const shop = join(scratch, 'shop');
-      await cp(join(repositoryRoot, 'examples', 'shop'), shop, { recursive: true });
-      await run('npm', ['install', ...installOptions, ...tarballs.values()], shop);
+      const shop = await installShop('shop');
       await run('npx', ['tsc', '--noEmit', '-p', '.'], shop);
       await run('npx', ['jest'], shop);
+    },
+    installMillisMax,
+  );
 
+  itInFullSize(
+    'run the example shop with the current Nest',
+    async () => {
+      const shop = await installShop('current-shop');
       const current = ['common', 'core', 'platform-express'].map((name) => `@nestjs/${name}@latest`);
       await run('npm', ['install', ...installOptions, ...current, 'vitest'], shop);
       await run('npx', ['vitest', 'run', '--globals', '--testTimeout=180000', '--hookTimeout=180000'], shop);

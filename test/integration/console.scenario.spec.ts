@@ -15,6 +15,7 @@ import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';
 import { build } from '../build.js';
 import { repositoryRoot } from '../paths.js';
+import { itInFullSize } from '../scenario-size.js';
 import { ConsoleBrowser, notReachedByTab, tooWide, violations } from './console-browser.js';
 import { RunningRegions } from './running-regions.js';
 
@@ -157,21 +158,24 @@ describe('Play', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  it('shows the result, and does not offer to play, after the last item was sold while connected', async () => {
-    await page.goto(`${server.url}/play/last-item`);
-    await page.locator('button.main[aria-disabled="false"]', { hasText: 'Play' }).waitFor();
-    // The link was cut by the test before: until eu can ask us for the right, it refuses.
-    const buy = page.getByRole('button', { name: 'Buy a tin of tea in eu' });
-    const isSold = async (): Promise<boolean> => {
-      if (await buy.isEnabled()) await buy.click();
-      return (await page.getByText('0 left').count()) > 0;
-    };
-    await expect.poll(isSold, { interval: 500 }).toBe(true);
-    await page.getByText('Sold once.').waitFor();
-    await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
-    for (const region of names) expect(await shownIn(region)).toEqual({ 'Tin of tea': '0 left' });
-    expect(browser.errors).toEqual([]);
-  });
+  itInFullSize(
+    'shows the result, and does not offer to play, after the last item was sold while connected',
+    async () => {
+      await page.goto(`${server.url}/play/last-item`);
+      await page.locator('button.main[aria-disabled="false"]', { hasText: 'Play' }).waitFor();
+      // The link was cut by the test before: until eu can ask us for the right, it refuses.
+      const buy = page.getByRole('button', { name: 'Buy a tin of tea in eu' });
+      const isSold = async (): Promise<boolean> => {
+        if (await buy.isEnabled()) await buy.click();
+        return (await page.getByText('0 left').count()) > 0;
+      };
+      await expect.poll(isSold, { interval: 500 }).toBe(true);
+      await page.getByText('Sold once.').waitFor();
+      await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
+      for (const region of names) expect(await shownIn(region)).toEqual({ 'Tin of tea': '0 left' });
+      expect(browser.errors).toEqual([]);
+    },
+  );
 
   it('keeps both slots of a meeting until the visitor decides, by keyboard alone', async () => {
     await page.goto(`${server.url}/play/meeting`);
@@ -245,7 +249,7 @@ describe('Play', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  it('lets each region change an entity of any declared type', async () => {
+  itInFullSize('lets each region change an entity of any declared type', async () => {
     await page.goto(`${server.url}/play/own-article`);
     await choose('Play');
     await page.locator('.diagram').getByText('tags: add red').first().waitFor();
@@ -259,7 +263,7 @@ describe('Play', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  it('fits a phone', async () => {
+  itInFullSize('fits a phone', async () => {
     await page.setViewportSize({ width: 390, height: 844 });
     await page.goto(server.url);
     await choose('Play');
@@ -268,26 +272,29 @@ describe('Play', () => {
     expect(await violations(page)).toEqual([]);
   });
 
-  it('connects the links again when its pages are closed, but not those that others have cut', async () => {
-    const isCut = async (from: string, to: string) =>
-      (await regions.stack.link(from, to).status()).cut !== undefined;
-    await page.goto(server.url);
-    await page.locator('button.main[aria-disabled="false"]').waitFor();
-    await page.getByRole('button', { name: 'Cut us and eu' }).click();
-    await page.getByRole('button', { name: 'Connect us and eu' }).waitFor();
-    await regions.stack.link('eu', 'ap').cut();
-    await page.getByRole('button', { name: 'Connect eu and ap' }).waitFor();
-    expect(await isCut('us', 'eu')).toBe(true);
-    await page.close();
-    await expect.poll(() => isCut('us', 'eu')).toBe(false);
-    const delayOf = async () =>
-      (await regions.stack.link('us', 'eu').status()).delayMillis['from-to'].oneWayMillis;
-    await expect.poll(delayOf).toBe(0);
-    expect(await isCut('eu', 'ap')).toBe(true);
-    await regions.stack.link('eu', 'ap').heal();
-  });
+  itInFullSize(
+    'connects the links again when its pages are closed, but not those that others have cut',
+    async () => {
+      const isCut = async (from: string, to: string) =>
+        (await regions.stack.link(from, to).status()).cut !== undefined;
+      await page.goto(server.url);
+      await page.locator('button.main[aria-disabled="false"]').waitFor();
+      await page.getByRole('button', { name: 'Cut us and eu' }).click();
+      await page.getByRole('button', { name: 'Connect us and eu' }).waitFor();
+      await regions.stack.link('eu', 'ap').cut();
+      await page.getByRole('button', { name: 'Connect eu and ap' }).waitFor();
+      expect(await isCut('us', 'eu')).toBe(true);
+      await page.close();
+      await expect.poll(() => isCut('us', 'eu')).toBe(false);
+      const delayOf = async () =>
+        (await regions.stack.link('us', 'eu').status()).delayMillis['from-to'].oneWayMillis;
+      await expect.poll(delayOf).toBe(0);
+      expect(await isCut('eu', 'ap')).toBe(true);
+      await regions.stack.link('eu', 'ap').heal();
+    },
+  );
 
-  it('waits while something else uses the links, and then begins anew', async () => {
+  itInFullSize('waits while something else uses the links, and then begins anew', async () => {
     await page.goto(server.url);
     await page.locator('button.main[aria-disabled="false"]').waitFor();
     const release = await links.reserve('The tour runs.');
@@ -326,7 +333,7 @@ describe('Entities', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  it('finds entities by the beginning of their id, by keyboard', async () => {
+  itInFullSize('finds entities by the beginning of their id, by keyboard', async () => {
     const url = '/v1/entities/profile/';
     for (const id of ['ada-1', 'ada-2', 'ben']) {
       await sendRequest(regions.at('us').http, {
@@ -347,7 +354,7 @@ describe('Entities', () => {
     await page.getByRole('row', { name: /^city Rome/ }).waitFor();
   });
 
-  it('shows odd ids, markup and long values as text, within a phone', async () => {
+  itInFullSize('shows odd ids, markup and long values as text, within a phone', async () => {
     const id = `<b>50% a/b?#${'x'.repeat(200)}😀`;
     const [markup, long] = ['<img src=x>', 'y'.repeat(1_000)];
     const operations = [{ field: 'tags', op: 'add', element: long }];
@@ -372,7 +379,7 @@ describe('Entities', () => {
     expect(await violations(page)).toEqual([]);
   });
 
-  it('no longer calls an entity equal when the console has ended', async () => {
+  itInFullSize('no longer calls an entity equal when the console has ended', async () => {
     await sendRequest(regions.at('us').http, {
       method: 'PATCH',
       url: '/v1/entities/profile/left',
@@ -421,7 +428,7 @@ describe('the form of an entity', () => {
   });
 });
 
-it('offers only what the access token allows, and names the role that is missing', async () => {
+itInFullSize('offers only what the access token allows, and names the role that is missing', async () => {
   const token = 'a-token-that-only-reads';
   const memory = await MemoryApiServers.started([{ role: 'read', name: 'reader', token }]);
   const reading = await serveConsole({
@@ -515,7 +522,7 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
 });
 
 describe('Regions', () => {
-  it('moves the leaders of strong shards, after it has shown what would change', async () => {
+  itInFullSize('moves the leaders of strong shards, after it has shown what would change', async () => {
     const leaders = async (): Promise<readonly unknown[]> => {
       const { body } = await sendRequest(regions.at('us').http, { method: 'GET', url: '/v1/admin/members' });
       return [
@@ -559,7 +566,7 @@ describe('Regions', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  it('shows the links that the visitor has cut before', async () => {
+  itInFullSize('shows the links that the visitor has cut before', async () => {
     await page.goto(server.url);
     await page.locator('button.main[aria-disabled="false"]').waitFor();
     await page.getByRole('button', { name: 'Cut us and eu' }).click();
@@ -573,7 +580,7 @@ describe('Regions', () => {
     await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
   });
 
-  it('shows a region while the others accept connections and do not answer', async () => {
+  itInFullSize('shows a region while the others accept connections and do not answer', async () => {
     const silent = await serveOther(() => undefined);
     const { url } = await serveDeployed({ eu: silent, ap: silent });
     let timeouts = 0;
@@ -584,7 +591,7 @@ describe('Regions', () => {
     expect(timeouts).toBe(0);
   });
 
-  it('names a region whose load balancer answers with an error page', async () => {
+  itInFullSize('names a region whose load balancer answers with an error page', async () => {
     const balancer = await serveOther((_request, response) =>
       response.writeHead(503).end('<h1>No server</h1>'),
     );
@@ -593,7 +600,7 @@ describe('Regions', () => {
     await page.getByRole('cell', { name: 'status 503' }).waitFor();
   });
 
-  it('fits a phone, and shows the others while one region does not answer', async () => {
+  itInFullSize('fits a phone, and shows the others while one region does not answer', async () => {
     const addresses = names.map((region) => ({
       region,
       url: region === 'ap' ? 'http://127.0.0.1:1' : regions.at(region).http,
@@ -681,7 +688,7 @@ describe('Conflicts', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  it('brings back what a delete removed, and keeps the edit', async () => {
+  itInFullSize('brings back what a delete removed, and keeps the edit', async () => {
     const url = '/v1/entities/profile/conflicts-ada';
     const us = regions.at('us').http;
     await sendRequest(us, { method: 'PATCH', url, body: '{"name":"Ada","city":"Rome"}' });
@@ -706,7 +713,7 @@ describe('Conflicts', () => {
     }
   });
 
-  it('shows what a rule decided, and replaces the selected results', async () => {
+  itInFullSize('shows what a rule decided, and replaces the selected results', async () => {
     const ids = ['coupon-1', 'coupon-2', 'coupon-3'];
     await changeApart(
       ids.flatMap((id) => [
@@ -735,7 +742,7 @@ describe('Conflicts', () => {
     expect(await couponOf('coupon-3')).toEqual(names.map(() => 'AUTUMN'));
   });
 
-  it('fits a phone: first the list, then one conflict', async () => {
+  itInFullSize('fits a phone: first the list, then one conflict', async () => {
     const id = 'conflicts-phone';
     await changeApart([
       ['us', 'meeting', id, 'slot', '10:00'],
@@ -770,40 +777,43 @@ async function slotsOf(id: string): Promise<readonly unknown[]> {
 }
 
 // The last test: it leaves two regions.
-it('shows a region that has stopped with the command to run, then the events that it lacks, then that it was removed', async () => {
-  const at = (region: string) => createRegionClient({ region, url: regions.at(region).http });
-  await at('us').change(
-    { type: 'cart', id: 'to-fetch' },
-    { operations: [{ field: 'coupon', op: 'set', value: 'A' }] },
-    { mutationId: crypto.randomUUID() },
-  );
-  await page.setViewportSize({ width: 390, height: 844 });
-  await page.goto(`${server.url}/regions`);
-  await regions.replaceDatabase('ap');
-  await page.getByRole('heading', { name: 'ap is not ready' }).waitFor();
-  await page.getByText(/^Region 'ap' has stopped: .* run: atoll region join ap$/).waitFor();
-  expect(await tooWide(page)).toEqual([]);
-  expect(await violations(page)).toEqual([]);
+itInFullSize(
+  'shows a region that has stopped with the command to run, then the events that it lacks, then that it was removed',
+  async () => {
+    const at = (region: string) => createRegionClient({ region, url: regions.at(region).http });
+    await at('us').change(
+      { type: 'cart', id: 'to-fetch' },
+      { operations: [{ field: 'coupon', op: 'set', value: 'A' }] },
+      { mutationId: crypto.randomUUID() },
+    );
+    await page.setViewportSize({ width: 390, height: 844 });
+    await page.goto(`${server.url}/regions`);
+    await regions.replaceDatabase('ap');
+    await page.getByRole('heading', { name: 'ap is not ready' }).waitFor();
+    await page.getByText(/^Region 'ap' has stopped: .* run: atoll region join ap$/).waitFor();
+    expect(await tooWide(page)).toEqual([]);
+    expect(await violations(page)).toEqual([]);
 
-  // The region cannot store what it fetches, so it does not finish joining.
-  const database = new pg.Client(regions.databaseUrl('ap'));
-  await database.connect();
-  try {
-    await database.query('begin; lock table atoll.event in share mode');
-    await joinRegion(at('ap'), { dryRun: false });
-    await page.getByText(/joins the others with a new database: it lacks [1-9]\d* events/).waitFor();
-  } finally {
-    await database.end();
-  }
-  await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
+    // The region cannot store what it fetches, so it does not finish joining.
+    const database = new pg.Client(regions.databaseUrl('ap'));
+    await database.connect();
+    try {
+      await database.query('begin; lock table atoll.event in share mode');
+      await joinRegion(at('ap'), { dryRun: false });
+      await page.getByText(/joins the others with a new database: it lacks [1-9]\d* events/).waitFor();
+    } finally {
+      await database.end();
+    }
+    await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
 
-  await regions.at('ap').stop();
-  await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
-  for (const region of ['us', 'eu'])
-    await expect
-      .poll(() => removeRegion(at(region), { region: 'ap', dryRun: false }))
-      .toMatchObject({ applied: true });
-  await page.getByRole('heading', { name: 'All remaining regions are healthy' }).waitFor();
-  await page.getByRole('row', { name: /^ap .*removed$/ }).waitFor();
-  expect(await violations(page)).toEqual([]);
-});
+    await regions.at('ap').stop();
+    await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
+    for (const region of ['us', 'eu'])
+      await expect
+        .poll(() => removeRegion(at(region), { region: 'ap', dryRun: false }))
+        .toMatchObject({ applied: true });
+    await page.getByRole('heading', { name: 'All remaining regions are healthy' }).waitFor();
+    await page.getByRole('row', { name: /^ap .*removed$/ }).waitFor();
+    expect(await violations(page)).toEqual([]);
+  },
+);
