@@ -88,7 +88,8 @@ const inOwnRegion = (region: number, op: string): CounterStep => ({
   operations: [{ op, by: 4 }],
 });
 
-const saleInAp: readonly CounterStep[] = [
+/** Regions us and ap have 4 units each. Then ap sells its units, and no other region receives that. */
+export const saleInAp: readonly CounterStep[] = [
   { kind: 'do', region: 0, origin: 0, operations: [{ op: 'claim' }] },
   inOwnRegion(0, 'increment'),
   inOwnRegion(2, 'increment'),
@@ -99,7 +100,7 @@ const retryInUs: CounterStep = { kind: 'retry', region: 0, command: 3 };
 const revocationOfAp: CounterStep = { kind: 'revoke', region: 0, holder: 2, stage: 5, isHolderLost: true };
 
 /**
- * Region ap sells its 4 units and fails. The client retries the sale in us, which has 4 units too, and revokes those of ap.
+ * The client retries the sale of ap in us, before or after us revokes the escrow of ap.
  * Random steps lead here once in 20,000 histories.
  */
 export const retriedSales = {

@@ -5,12 +5,14 @@ import {
   counterSteps,
   playCounterSteps,
   retriedSales,
+  saleInAp,
   type CounterStep,
 } from '@atoll/test/properties/bounded-counter-histories.js';
 import { checkCheckpoints, noCheckpointCounts } from '@atoll/test/properties/checkpoint-checks.js';
 import { historySteps, type HistoryStep, playHistory } from '@atoll/test/properties/entity-histories.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
-import { boundedCounter, text } from '../crdt/policies.js';
+import { boundedCounter } from '../crdt/escrow/bounded-counter.js';
+import { text } from '../crdt/policies.js';
 import type { AnyPolicy, Operation } from '../crdt/policy.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Event } from '../events/event.js';
@@ -86,24 +88,49 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     checkHistories(type, historiesOf(type, editing), value);
   });
 
-  test(`bounded counter, ${onDelete}: a checkpoint and the events above it give the same bytes as the whole log`, () => {
-    const type = typeOf(counterField, boundedCounter({ min: 0, max: 30 }), onDelete);
-    checkHistories(
-      type,
-      counterSteps(60).map((steps) => playCounterSteps(type, steps).events),
-    );
-  });
+  test.each([{}, { leaseMillis: 1_000 }])(
+    `bounded counter %j, ${onDelete}: a checkpoint and the events above it give the same bytes as the whole log`,
+    (options) => {
+      const type = typeOf(counterField, boundedCounter({ min: 0, max: 30 }, options), onDelete);
+      checkHistories(
+        type,
+        counterSteps(60).map((steps) => playCounterSteps(type, steps).events),
+      );
+    },
+  );
 }
 
-test('a checkpoint does not keep a sale that a revocation discards although it has seen a duplicate', () => {
-  const type = typeOf(counterField, boundedCounter({ min: 0 }), 'update-wins');
-  const delivery: CounterStep = {
-    kind: 'do',
-    region: 0,
-    origin: 0,
-    operations: [{ op: 'increment', by: 1 }],
-  };
-  const steps = retriedSales.before.toSpliced(-1, 0, delivery, delivery, delivery);
+const delivery = { kind: 'do', region: 0, origin: 0, operations: [{ op: 'increment', by: 1 }] } as const;
+const revocation = { kind: 'revoke', stage: 5, isHolderLost: true } as const;
+
+test.each<[string, { readonly leaseMillis?: number }, readonly CounterStep[]]>([
+  [
+    'discards a sale of which it has seen a duplicate',
+    {},
+    retriedSales.before.toSpliced(-1, 0, delivery, delivery, delivery),
+  ],
+  [
+    'discards another one, which had discarded a sale',
+    { leaseMillis: 1_000 },
+    [
+      ...saleInAp,
+      { ...revocation, region: 1, holder: 2 },
+      { kind: 'receive', from: 2, to: 0, count: 30 },
+      { ...revocation, region: 0, holder: 1 },
+    ],
+  ],
+  [
+    'is discarded by one in the checkpoint',
+    { leaseMillis: 1_000 },
+    [
+      { ...revocation, region: 0, holder: 2 },
+      { ...revocation, region: 1, holder: 0 },
+      { kind: 'receive', from: 1, to: 2, count: 30 },
+      { ...delivery, region: 2, origin: 2 },
+    ],
+  ],
+])('a checkpoint gives the same bytes as the whole log if a later revocation %s', (_what, options, steps) => {
+  const type = typeOf(counterField, boundedCounter({ min: 0 }, options), 'update-wins');
   const { events } = playCounterSteps(type, steps);
   const bytesOf = (state: EntityState): string => canonicalText(encodeEntity(type, state));
   const expectSame = (fromCheckpoint: EntityState, fromLog: EntityState): void =>

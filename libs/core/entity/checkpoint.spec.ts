@@ -24,3 +24,19 @@ test('considers an unread delete that had seen only a part of the checkpoint', (
   const { state } = advanced(type, log, { ...target, from: first, upTo: vectorOf('eu:1 us:4') });
   expect(entityValue(type, state)).toEqual({ votes: { ann: 2 } });
 });
+
+test('ignores a stored event of an unknown field while it looks for removals', () => {
+  const { policy } = policyCases.votes as (typeof policyCases)[string];
+  const type = entityTypeOf({ votes: policy });
+  const set = { votes: { for: 'ann' } };
+  const applied = [
+    eventOf('eu:1', { set }),
+    eventOf('eu:2', { context: 'eu:1', set }),
+    eventOf('eu:3', { context: 'eu:2', set }),
+    ...[1, 2, 3, 4].map((seq) => eventOf(`us:${seq}`, { set, ...(seq > 1 && { context: `us:${seq - 1}` }) })),
+  ];
+  const quarantined = eventOf('us:5', { context: 'us:4', set: { unknown: 1 } });
+  const current = rebuildFromLog(type, applied);
+  const target = { current, pending: [], pageSize: 2, from: emptyCheckpoint, upTo: current.seen };
+  expect(advanced(type, [...applied, quarantined], target).state.seen).toEqual(current.seen);
+});

@@ -14,6 +14,7 @@ import {
 import { commandKey, groupIntoCommands, withWholeCommands } from '../crdt/duplicates.js';
 import { isBoundedCounter } from '../crdt/escrow/bounded-counter.js';
 import type { Escrow } from '../crdt/escrow/escrow.js';
+import type { CompletedRevocation } from '../crdt/escrow/revocation.js';
 import { needsRebuild } from '../crdt/policy.js';
 import { storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
@@ -59,17 +60,13 @@ export function canRebuildFrom(
   { state, known }: Checkpoint,
   events: readonly Event[],
 ): boolean {
-  const hasSeenState = (event: Event): boolean =>
-    covers(event.context, state.seen) && !(revokes(type, event) && lacksCanonicalCopy(event, state));
+  // A revocation can also change the state through a known event: it discards another revocation, or a command whose
+  // duplicate is in the state.
+  const mustHaveSeen = (event: Event): VersionVector => (revokes(type, event) ? known : state.seen);
   return (
     covers(lastOf(events, state.seen), known) &&
-    events.every((event) => includes(known, event.dot) || hasSeenState(event))
+    events.every((event) => includes(known, event.dot) || covers(event.context, mustHaveSeen(event)))
   );
-}
-
-/** A state can contain a command by a duplicate. A revocation that has seen only that one discards the command. */
-function lacksCanonicalCopy({ context }: Event, { copies }: EntityState): boolean {
-  return [...copies.values()].some(([canonical]) => canonical && !includes(context, canonical));
 }
 
 function revokes(type: EntityType, event: Event): boolean {
@@ -77,10 +74,9 @@ function revokes(type: EntityType, event: Event): boolean {
   return removesSomething(type, { kind: 'update', changes });
 }
 
-function hasRevocations(type: EntityType, { fields }: EntityState): boolean {
-  return [...fields].some(
-    ([name, field]) =>
-      isBoundedCounter(fieldOf(type, name).policy) && (field as Escrow).revocations.completed.length > 0,
+function revocationsIn(type: EntityType, { fields }: EntityState): readonly CompletedRevocation[] {
+  return [...fields].flatMap(([name, field]) =>
+    isBoundedCounter(fieldOf(type, name).policy) ? (field as Escrow).revocations.completed : [],
   );
 }
 
@@ -111,8 +107,10 @@ export function* advanceCheckpoint(
   { current, pending, ...target }: CheckpointTarget,
   pageSize: number,
 ): Generator<PageRequest, Checkpoint, readonly Event[]> {
-  // A later revocation may have seen only a duplicate of a command, and then discards it.
-  const upTo = withWholeCommands(target.upTo, current.copies);
+  const revocations = revocationsIn(type, current);
+  // A later revocation can discard a revocation that it has not seen, and a command of which it has seen only a duplicate.
+  const areFinal = revocations.every(({ dot }) => includes(target.upTo, dot));
+  const upTo = areFinal ? withWholeCommands(target.upTo, current.copies) : emptyVector;
   const known = lastOf(pending, current.seen);
   const retried = new Set(pending.map(commandKey));
   /** Events of later pages that matter for earlier ones. Absent while all unread events have seen what the state gets. */
@@ -125,7 +123,7 @@ export function* advanceCheckpoint(
     const read = new Map([...upTo].map(([actor, seq]) => [actor, Math.min(seq, end.get(actor) ?? seq)]));
     const events = [...page, ...pending, ...(later ?? [])].filter(({ dot }) => includes(known, dot));
     // An unread revocation can discard a command of which it has seen a duplicate.
-    const mayBeRevoked = unread.length > 0 && hasRevocations(type, current);
+    const mayBeRevoked = unread.length > 0 && revocations.length > 0;
     const certain = later ? read : mayBeRevoked ? emptyVector : seenByAll(unread, read, state.seen);
     const next = stateAfter(type, events, certain, state);
     const isLeft = page.some(({ dot }) => includes(upTo, dot) && !includes(next.seen, dot));
@@ -137,7 +135,8 @@ export function* advanceCheckpoint(
       for (let above = state.seen, events = page; lastOfFullStreams(events, limit).length > 0;) {
         above = lastOf(events, above);
         events = yield { above, limit };
-        for (const event of events)
+        // Other stored events may be quarantined, with fields that the type lacks.
+        for (const event of events.filter(({ dot }) => includes(known, dot)))
           if (
             removesSomething(type, event) ||
             current.copies.has(dotKey(event.dot)) ||

@@ -150,11 +150,12 @@ function apply(escrow: Escrow, stamped: Change, options: Options): Escrow | Need
 }
 
 function rebuild(log: readonly Change[], options: Options, start = emptyEscrow): Escrow {
-  const discarded = findDiscarded(log);
+  const isDiscardedAtStart = ({ event }: Change): boolean => isDiscarded(start.revocations.completed, event);
+  const discarded = findDiscarded(log.filter((one) => !isDiscardedAtStart(one)));
   let escrow = start;
   for (const stamped of log) {
     if (!stamped.isEffective) continue;
-    const isWithout = discarded.has(stamped) || isDiscarded(start.revocations.completed, stamped.event);
+    const isWithout = discarded.has(stamped) || isDiscardedAtStart(stamped);
     escrow = isWithout ? discard(escrow, stamped.dot) : applyChange(escrow, stamped, options);
   }
   return escrow;
