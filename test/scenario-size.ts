@@ -2,7 +2,7 @@ import { it } from 'vitest';
 
 /**
  * Suites named `*.scenario.spec.ts` have two sizes. `npm test` runs the short one: fewer entities, one fault of each
- * kind. `npm run test:scenarios` runs the full one. Both check the same guarantees.
+ * kind. `npm run test:scenarios` runs the full one, which also has further tests.
  */
 export const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 

@@ -135,9 +135,7 @@ describe('a start that fails', () => {
   });
 
   it('says what is wrong with the declaration', async () => {
-    const start = startAtoll({ config: compiledModule('scenario-size.js') });
-    await expect(start).rejects.toThrow(
-      /scenario-size\.js does not load: its default export is not a declaration/,
-    );
+    const start = startAtoll({ config: compiledModule('paths.js') });
+    await expect(start).rejects.toThrow(/paths\.js does not load: its default export is not a declaration/);
   });
 });

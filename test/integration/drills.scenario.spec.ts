@@ -40,7 +40,11 @@ describe('drills on three regions', () => {
   }, startMillisMax);
   afterAll(() => atoll?.stop());
 
-  const untilFirstJoin = Object.fromEntries(Object.entries(volumeRestored.plan.steps).slice(0, 3));
+  const untilFirstJoin = Object.fromEntries(
+    Object.entries(volumeRestored.plan.steps).filter(([name]) =>
+      ['eu writes', 'the volume is restored', 'eu joins'].includes(name),
+    ),
+  );
   const restoredOnce = { ...volumeRestored, plan: { ...volumeRestored.plan, steps: untilFirstJoin } };
 
   it.each([
