@@ -135,7 +135,7 @@ describe('a start that fails', () => {
   });
 
   it('says what is wrong with the declaration', async () => {
-    const start = startAtoll({ config: compiledModule('paths.js') });
-    await expect(start).rejects.toThrow(/paths\.js does not load: its default export is not a declaration/);
+    const start = startAtoll({ config: compiledModule('histories/seeded.js') });
+    await expect(start).rejects.toThrow(/seeded\.js does not load: its default export is not a declaration/);
   });
 });
