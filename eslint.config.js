@@ -1,7 +1,18 @@
 import tseslint from 'typescript-eslint';
-import { deterministic, noAsync, noCasts, noJsonParse, noVagueNames } from './scripts/lint-rules.mjs';
+import {
+  deterministic,
+  noAsync,
+  noCasts,
+  noJsonParse,
+  noSpreadLiterals,
+  noVagueNames,
+} from './scripts/lint-rules.mjs';
 
 const specs = ['**/*.spec.ts'];
+/** A later entry replaces the options of an earlier one, so each lists the forms that are forbidden everywhere. */
+const forbid = (...forms) => ({
+  'no-restricted-syntax': ['error', ...noSpreadLiterals, ...noVagueNames, ...forms],
+});
 const scriptFiles = ['**/*.js', '**/*.mjs', '**/*.cjs'];
 
 /** test/conventions/planted.spec.ts checks that these rules report the violations in test/conventions/planted. */
@@ -18,6 +29,7 @@ export default tseslint.config(
       'prefer-const': 'error',
       'no-warning-comments': ['error', { terms: ['todo', 'fixme', 'xxx'] }],
       eqeqeq: 'error',
+      ...forbid(),
     },
   },
   {
@@ -42,21 +54,8 @@ export default tseslint.config(
   { files: ['libs/**/*.ts', 'apps/**/*.{ts,tsx}'], ignores: specs, rules: noJsonParse },
   { files: ['libs/core/**/*.ts', 'libs/engine/**/*.ts'], ignores: specs, rules: deterministic },
   { files: ['libs/core/encoding/parse-json.ts'], rules: { 'no-restricted-properties': 'off' } },
-  {
-    files: ['libs/core/**/*.ts'],
-    ignores: specs,
-    rules: { 'no-restricted-syntax': ['error', ...noAsync, ...noVagueNames] },
-  },
-  {
-    files: ['**/*.{ts,tsx}'],
-    ignores: ['libs/core/**', ...specs],
-    rules: { 'no-restricted-syntax': ['error', ...noVagueNames] },
-  },
-  {
-    files: ['libs/engine/protocol/**/*.ts'],
-    ignores: specs,
-    rules: { 'no-restricted-syntax': ['error', ...noVagueNames, ...noCasts] },
-  },
+  { files: ['libs/core/**/*.ts'], ignores: specs, rules: forbid(...noAsync) },
+  { files: ['libs/engine/protocol/**/*.ts'], ignores: specs, rules: forbid(...noCasts) },
   {
     // Nest needs the types of constructor parameters at run time, so they cannot be type-only imports.
     files: ['apps/region/**/*.ts'],

@@ -41,6 +41,13 @@ export const noCasts = [
   },
 ];
 
+export const noSpreadLiterals = [
+  {
+    selector: ':matches(ObjectExpression > SpreadElement, JSXSpreadAttribute) > ObjectExpression',
+    message: 'Write the properties plainly. There is no limit on the length of a file.',
+  },
+];
+
 const vagueNames = '/(Manager|Helper|Helpers|Util|Utils|Impl)$/';
 const nameByPurpose = 'Name it after what it does.';
 

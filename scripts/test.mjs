@@ -56,7 +56,8 @@ async function runVitest(projects, { files = [], env = {} } = {}) {
     `--reporter=${join(root, 'scripts', 'totals-reporter.mjs')}`,
   ];
   const child = spawn(process.execPath, args, {
-    ...{ cwd: root, stdio: 'inherit' },
+    cwd: root,
+    stdio: 'inherit',
     env: { ...process.env, ...env, ATOLL_TOTALS_FILE: totalsFile },
   });
   const code = await new Promise((resolve) => child.once('exit', (exitCode) => resolve(exitCode ?? 1)));

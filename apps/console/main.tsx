@@ -105,12 +105,21 @@ function Page({ types, role, isDevelopment, regions, processes, pid, counts, pag
   const canWrite = role === 'write' || role === 'admin';
   if (page === 'conflicts')
     return (
-      <ConflictsPage {...{ types, regions, counts, canWrite, part }} hasPlay={isDevelopment} field={id} />
+      <ConflictsPage
+        types={types}
+        regions={regions}
+        counts={counts}
+        canWrite={canWrite}
+        part={part}
+        hasPlay={isDevelopment}
+        field={id}
+      />
     );
   if (page === 'regions' && role !== 'observe' && role !== 'admin') return <NeedsRole name={role} />;
   if (page === 'regions')
-    return <RegionsPage {...{ regions, processes, pid }} canOperate={role === 'admin'} />;
-  if (page === 'entities') return <EntitiesPage {...{ types, regions, id, canWrite }} type={part} />;
+    return <RegionsPage regions={regions} processes={processes} pid={pid} canOperate={role === 'admin'} />;
+  if (page === 'entities')
+    return <EntitiesPage types={types} regions={regions} id={id} canWrite={canWrite} type={part} />;
   return <PlayPage types={types} regions={regions} path={part} />;
 }
 

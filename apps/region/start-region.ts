@@ -71,8 +71,12 @@ export async function startRegion(settings: Settings, log: Log, version: string)
     process.onTypesLearned(() => void adapters.views.typesLearned(process.types));
     const { ports } = adapters;
     const shared = {
-      ...{ ...ports, identity: ports.log.identity, database: adapters.log.database },
-      ...{ regions: ports.peers.regions, requests: new PeerRequests(ports), restart: replacement.resolve },
+      ...ports,
+      identity: ports.log.identity,
+      database: adapters.log.database,
+      regions: ports.peers.regions,
+      requests: new PeerRequests(ports),
+      restart: replacement.resolve,
       lostCommits: process.lostCommits,
     };
     const guard = new DatabaseGuard({

@@ -25,7 +25,9 @@ export async function fill(
       created += changesPerRequest;
       const { outcomes } = await client.batch(
         Array.from({ length: changesPerRequest }, (_, index) => ({
-          ...{ type: 'cart', id: `filled-${first + index}`, mutationId: randomUUID() },
+          type: 'cart',
+          id: `filled-${first + index}`,
+          mutationId: randomUUID(),
           operations: [{ field: 'coupon', op: 'set', value: 'spring' }],
         })),
       );

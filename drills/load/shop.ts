@@ -23,7 +23,9 @@ export const shopUnderLoad = {
 
 /** What holds whatever the fault is. */
 export const guarantees = {
-  ...{ lostWrites: 0, differences: 0, forks: 0 },
+  lostWrites: 0,
+  differences: 0,
+  forks: 0,
   staleReads: { 'strong reads': 0 },
   nonLinearizable: { 'strong writes': 0, 'strong reads': 0 },
 } satisfies Expectations;

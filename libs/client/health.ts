@@ -62,7 +62,8 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
   return [
     ...silent.map((link) => ({
       text: `${region} receives no heartbeats from ${link.region}`,
-      ...{ runbook: 'region-cut-off', isContact: true },
+      runbook: 'region-cut-off',
+      isContact: true,
     })),
     ...(problem === null ? [] : [stateOf(`${region} is not ready`, 'atoll-writes-failed', problem)]),
     ...(isolated ? [stateOf(`${region} cannot reach its Kafka`, 'atoll-isolated')] : []),

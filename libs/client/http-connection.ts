@@ -59,7 +59,11 @@ export function connectHttp(url: string, token?: string, name = url): HttpConnec
     return new Promise((resolve, reject) => {
       const outgoing = send({
         agent: useAgent ? agent : false,
-        ...{ host, port: base.port, method: call.method, path: prefix + call.path, headers },
+        host,
+        port: base.port,
+        method: call.method,
+        path: prefix + call.path,
+        headers,
         ...(call.signal ? { signal: call.signal } : {}),
       });
       const fail = (error: Error): void => {
@@ -120,9 +124,14 @@ function checkHeaders(headers: Readonly<Record<string, string>>): void {
     } catch {
       const { code, name } = headerErrors[header] ?? { code: 'invalid_request', name: header };
       throw new RequestRefused({
-        ...{ status: 400, code, title: 'The request was not sent', retryable: false },
+        status: 400,
+        code,
+        title: 'The request was not sent',
+        retryable: false,
         detail: `${name} has characters that an HTTP header cannot carry; nothing was sent`,
-        ...{ requestId: '', region: '', errors: [] },
+        requestId: '',
+        region: '',
+        errors: [],
       });
     }
   }

@@ -9,8 +9,14 @@ const done = { dot: 'us~1:0:1' } as WriteResult;
 
 const rejection = (code: string, retryable: boolean): RequestRefused =>
   new RequestRefused({
-    ...{ status: 400, code, title: '', detail: '', retryable },
-    ...{ requestId: '1', region: 'us', errors: [] },
+    status: 400,
+    code,
+    title: '',
+    detail: '',
+    retryable,
+    requestId: '1',
+    region: 'us',
+    errors: [],
   });
 
 /** A `send` that returns or throws the given results in turn, and records the regions that it was called with. */

@@ -5,8 +5,14 @@ import type { WriteResult } from '@atoll/api/types.js';
 import { withReservation } from './with-reservation.js';
 
 const expired = new RequestRefused({
-  ...{ status: 404, code: 'reservation_not_found', title: '', detail: '', retryable: false },
-  ...{ requestId: '1', region: 'eu', errors: [] },
+  status: 404,
+  code: 'reservation_not_found',
+  title: '',
+  detail: '',
+  retryable: false,
+  requestId: '1',
+  region: 'eu',
+  errors: [],
 });
 const request = { entity: { type: 'stock', id: 'a' }, field: 'units', by: 2, forMillis: 1_000 };
 

@@ -102,7 +102,8 @@ function singlePostgres(options: PostgresServerOptions): Server {
   };
   return {
     pid: () => running()?.identity.pid,
-    ...{ start, kill },
+    start,
+    kill,
     faults: {
       ...refused(`Postgres of ${region} has no standby`),
       async takeSnapshot() {

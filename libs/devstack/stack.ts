@@ -244,7 +244,11 @@ async function preparePostgresServers(context: StartContext): Promise<CreateServ
     const { password } = context;
     return postgresServer({
       ...serverContext(context, region),
-      ...{ port, standby, template, password, settings },
+      port,
+      standby,
+      template,
+      password,
+      settings,
     });
   };
 }

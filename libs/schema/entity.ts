@@ -113,7 +113,10 @@ export function entity<const F extends Fields>(options: EntityOptions<F>): Entit
     );
   }
   return {
-    ...{ fields, onDelete, consistency, schemaVersion },
+    fields,
+    onDelete,
+    consistency,
+    schemaVersion,
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
   };

@@ -116,7 +116,11 @@ export class MemoryDatabase {
     for (const [number, table] of next.shards.entries()) {
       const { actors, ownerEpoch, ...rest } = this.shard(number);
       Object.assign(table, structuredClone(rest), {
-        ...{ owner: '', address: '', leaseUntilMillis: -Infinity, lastSeq: 0, publishedOffsets: new Map() },
+        owner: '',
+        address: '',
+        leaseUntilMillis: -Infinity,
+        lastSeq: 0,
+        publishedOffsets: new Map(),
         ownerEpoch: ownerEpoch + 1,
         actors: { ...actors, isJoined: false, successions: new Map([...actors.successions, own]) },
       });

@@ -62,7 +62,8 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
     });
     const urls = Object.fromEntries(started.map(({ region, url }) => [region, url]));
     return {
-      ...{ urls, clientUrls: urls },
+      urls,
+      clientUrls: urls,
       token,
       controls: await controlsOf(started, links, containers),
     };
@@ -262,7 +263,9 @@ async function startRegion(region: string, shared: Shared): Promise<StartedRegio
   );
   await links.join(region, `region-${region}`, service);
   return {
-    ...{ region, service, servers: { postgres, kafka } },
+    region,
+    service,
+    servers: { postgres, kafka },
     url: `http://${service.getHost()}:${port}`,
   };
 }
@@ -333,7 +336,8 @@ async function controlsOf(
   return {
     cut: (region, from) => links.cut(region, from),
     heal: (region) => links.heal(region),
-    ...{ cutClients: refuse, slow: refuse },
+    cutClients: refuse,
+    slow: refuse,
     ...databaseFaultsBy(refuse),
     async kill(region, server) {
       await find(region, server).control.kill();

@@ -54,7 +54,8 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
 }: StartOptions<Region>): Promise<TestAtoll<D, Region>> {
   const settings = {
     config: config instanceof URL ? fileURLToPath(config) : resolve(config),
-    ...{ regions, onProgress },
+    regions,
+    onProgress,
   };
   const { urls, clientUrls, token, controls } =
     image === undefined
@@ -74,7 +75,10 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
     await controls.stop();
   };
   return {
-    ...{ ...controls, ...atoll, stop, [Symbol.asyncDispose]: stop },
+    ...controls,
+    ...atoll,
+    stop,
+    [Symbol.asyncDispose]: stop,
     regions: clientUrls as Readonly<Record<Region, string>>,
   };
 }

@@ -13,7 +13,8 @@ export class CertificateAuthority {
 
   static async create(name = 'Test CA'): Promise<CertificateAuthority> {
     const { cert, private: key } = await generate([{ name: 'commonName', value: name }], {
-      ...{ keyType: 'ec', algorithm: 'sha256' },
+      keyType: 'ec',
+      algorithm: 'sha256',
       extensions: [
         { name: 'basicConstraints', cA: true, critical: true },
         { name: 'keyUsage', keyCertSign: true, critical: true },
@@ -25,7 +26,9 @@ export class CertificateAuthority {
   /** A certificate for the region and for localhost. @param daysLeft negative for an expired one */
   async issue(region: string, daysLeft = 1): Promise<CertificateFiles> {
     const { cert, private: key } = await generate([{ name: 'commonName', value: 'Atoll' }], {
-      ...{ keyType: 'ec', algorithm: 'sha256', ca: { cert: this.cert, key: this.key } },
+      keyType: 'ec',
+      algorithm: 'sha256',
+      ca: { cert: this.cert, key: this.key },
       notBeforeDate: new Date(Date.now() - 10 * dayMillis),
       notAfterDate: new Date(Date.now() + daysLeft * dayMillis),
       extensions: [

@@ -228,7 +228,9 @@ describe('a session', () => {
     };
     const written = session.cart.change(id, add('tea', 1), { ifUnchanged: { version } });
     await expect(written).rejects.toMatchObject({
-      ...{ code: 'unavailable', retryable: true, region: 'eu' },
+      code: 'unavailable',
+      retryable: true,
+      region: 'eu',
       message:
         'it is unknown whether us executed the request. Repeat it with the same idempotency key to find out. The last error came from eu: precondition_failed: the entity has another version in this region than If-Match names',
     });
@@ -530,11 +532,20 @@ describe('taking units', () => {
     const [eu, us] = [regionOf(atoll, 'eu'), regionOf(atoll, 'us')];
     const problem = { title: '', detail: '', errors: [], requestId: '1' };
     const busy = new RequestRefused({
-      ...{ ...problem, status: 429, code: 'overloaded', retryable: true, region: 'eu' },
+      ...problem,
+      status: 429,
+      code: 'overloaded',
+      retryable: true,
+      region: 'eu',
     });
     const members = { regions: ['eu'] };
     const soldOut = new RequestRefused({
-      ...{ ...problem, ...members, status: 409, code: 'insufficient_rights', retryable: false, region: 'us' },
+      ...problem,
+      ...members,
+      status: 409,
+      code: 'insufficient_rights',
+      retryable: false,
+      region: 'us',
     });
     const { change } = eu;
     let asked = 0;

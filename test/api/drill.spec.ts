@@ -45,7 +45,9 @@ afterAll(async () => {
 const run = (plan: Partial<Plan>) =>
   rehearse(
     drill<Shop, 'us' | 'eu'>('a cut', {
-      ...{ config: '', perSecond: 20, stepSeconds: 0.3 },
+      config: '',
+      perSecond: 20,
+      stepSeconds: 0.3,
       load: (client, turn) =>
         client.session().cart.change(`${turn % 3}`, { field: 'views', op: 'increment', by: 1 }),
       steps: { 'eu is cut off': () => atoll.cut('eu'), 'eu is back': () => atoll.heal() },
@@ -158,7 +160,7 @@ it.each([
   [{ steps: { 'eu dies': 'kill eu' } }, /^the step "eu dies" must be a function$/],
 ])('a drill with a mistake is refused before anything starts: %j', (mistake, message) => {
   const load = { writes: () => Promise.resolve([]), reads: () => Promise.resolve([]) };
-  const plan = { ...{ config: '', perSecond: 20, load, steps: {}, expect: {} }, ...mistake };
+  const plan = { config: '', perSecond: 20, load, steps: {}, expect: {}, ...mistake };
   expect(() => drill('mistaken', plan as unknown as DrillPlan<unknown>)).toThrow(message);
 });
 
@@ -207,7 +209,10 @@ describe('a drill on a deployed system', () => {
 
   const runDeployed = (steps: DeployedDrillPlan<Shop, 'us' | 'eu'>['steps']) =>
     drillDeployed<Shop, 'us' | 'eu'>('deployed', {
-      ...{ regions: atoll.regions, perSecond: 20, stepSeconds: 0.3, steps },
+      regions: atoll.regions,
+      perSecond: 20,
+      stepSeconds: 0.3,
+      steps,
       load: (client, turn) =>
         client.session().cart.change(`${turn % 3}`, { field: 'views', op: 'increment', by: 1 }),
       expect: { failedRequests: 0, lostWrites: 0 },

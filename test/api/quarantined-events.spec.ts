@@ -6,7 +6,10 @@ import type { RequestContext } from '@atoll/region/operations/request-context.js
 import { appliedOtherwise, MemoryWorld } from '@atoll/simulation/memory-world.js';
 
 const likes: EntityType = {
-  ...{ name: 'likes', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+  name: 'likes',
+  schemaVersion: 1,
+  onDelete: 'update-wins',
+  consistency: 'eventual',
   fields: new Map([['count', { policy: counter() }]]),
 };
 const votes: EntityType = { ...likes, name: 'votes' };
@@ -31,13 +34,14 @@ describe('one quarantined event', () => {
 
   const listIn = (region: string, type: string): Promise<unknown> => {
     const api = createRegionApi({
-      ...{ service: world.region(region), types, region, members: ['us', 'eu'] },
-      ...{
-        quantiles: () => Promise.resolve([]),
-        recentLag: () => [],
-        report: () => undefined,
-        audit: () => undefined,
-      },
+      service: world.region(region),
+      types,
+      region,
+      members: ['us', 'eu'],
+      quantiles: () => Promise.resolve([]),
+      recentLag: () => [],
+      report: () => undefined,
+      audit: () => undefined,
     });
     const context = { level: { kind: 'session' }, session, maxWaitMillis: 60_000 } as RequestContext;
     return world.run(api.list(context, type, { limit: 10 }));
@@ -54,7 +58,8 @@ describe('one quarantined event', () => {
   it('fails a list of its own type at once, as a read of its entity does', async () => {
     const began = world.clock.monotonicMillis();
     await expect(listIn('eu', 'votes')).rejects.toMatchObject({
-      ...{ code: 'entity_quarantined', message: expect.stringContaining(quarantinedDot) as unknown },
+      code: 'entity_quarantined',
+      message: expect.stringContaining(quarantinedDot) as unknown,
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(1_000);
   });

@@ -21,9 +21,15 @@ it('a request signs one session token, however many entities it reads or changes
     },
   });
   const api = createRegionApi({
-    ...{ service: world.region('us'), types: likes, policyHashes: new Map() },
-    ...{ region: 'us', members: ['us', 'eu'], quantiles: () => Promise.resolve([]) },
-    ...{ recentLag: () => [], report: () => undefined, audit: () => undefined },
+    service: world.region('us'),
+    types: likes,
+    policyHashes: new Map(),
+    region: 'us',
+    members: ['us', 'eu'],
+    quantiles: () => Promise.resolve([]),
+    recentLag: () => [],
+    report: () => undefined,
+    audit: () => undefined,
   });
   const signedBy = async (work: Promise<unknown>): Promise<number> => {
     signed = 0;

@@ -112,7 +112,10 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
       (one) => options.only.length === 0 || options.only.includes(one.name),
     )) {
       const context = {
-        ...{ scale, driver, servers, profileDirectory },
+        scale,
+        driver,
+        servers,
+        profileDirectory,
         progress: (step: string, share?: number) => progress(`${name}: ${step}`, share),
       } as const;
       const result = { name, ...(await checkOtherWork(servers, () => withCleanUp(context, run))) };

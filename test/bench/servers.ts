@@ -70,7 +70,11 @@ function serversOf(stack: DevStack, stop: () => Promise<void>): BenchServers {
       await query(superuserUrl(server), `drop database if exists ${name} with (force)`);
   };
   return {
-    ...{ near, far, third, stack, dropDatabases },
+    near,
+    far,
+    third,
+    stack,
+    dropDatabases,
     async newDatabase({ postgresUrl: server }) {
       const name = `bench_${randomBytes(4).toString('hex')}`;
       await query(server, `create database ${name}`);

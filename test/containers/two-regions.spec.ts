@@ -109,7 +109,9 @@ describe('two regions in containers', () => {
   it('lose no write and fail no request in a drill in which eu and its Postgres die', async () => {
     onTestFailed(() => void process.stdout.write(`${log.slice(-120).join('\n')}\n`));
     const plan: DrillPlan<typeof shop, 'us' | 'eu'> = {
-      ...{ config: '', perSecond: 10, stepSeconds: 1 },
+      config: '',
+      perSecond: 10,
+      stepSeconds: 1,
       load: (client, turn) =>
         client.session().cart.change(`drill-${turn % 5}`, { field: 'coupon', op: 'set', value: `${turn}` }),
       steps: {

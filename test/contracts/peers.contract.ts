@@ -388,8 +388,13 @@ function knowsConfiguredRegionsOnly(test: PeersTest): void {
       () => peers.request('former', bytes(1), 1_000),
       () =>
         peers.requestEscrow('former', {
-          ...{ entity: { type: 'stock', id: 'a' }, field: 'units', side: 'spend', to: 'eu~1' },
-          ...{ need: 1, want: 1, mutationId: 'former.01900000-0000-7000-8000-000000000001' },
+          entity: { type: 'stock', id: 'a' },
+          field: 'units',
+          side: 'spend',
+          to: 'eu~1',
+          need: 1,
+          want: 1,
+          mutationId: 'former.01900000-0000-7000-8000-000000000001',
         }),
     ];
     for (const call of calls) expect(await test.failureOf(call())).toBeInstanceOf(PeerUnavailable);

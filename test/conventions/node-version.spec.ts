@@ -18,7 +18,9 @@ function runScript(name: string, version: string, env: NodeJS.ProcessEnv = {}) {
     .slice(1);
   const claim = `Object.defineProperty(process, 'versions', { value: { ...process.versions, node: '${version}' } })`;
   return spawnSync(process.execPath, ['--import', `data:text/javascript,${encodeURI(claim)}`, ...args], {
-    ...{ cwd: repositoryRoot, encoding: 'utf8', env: { ...process.env, ...env } },
+    cwd: repositoryRoot,
+    encoding: 'utf8',
+    env: { ...process.env, ...env },
   });
 }
 

@@ -96,6 +96,7 @@ describe('lint', () => {
     ['libs/engine/forgets-a-case.ts', '@typescript-eslint/switch-exhaustiveness-check'],
     ['libs/engine/swallows.ts', 'no-empty'],
     ['libs/engine/names-nothing.ts', 'no-restricted-syntax'],
+    ['libs/engine/hides-properties.ts', 'no-restricted-syntax'],
     ['libs/engine/protocol/casts-a-message.ts', 'no-restricted-syntax'],
     ['libs/engine/says-later.ts', 'no-warning-comments'],
   ])('reports %s as %s', (file, rule) => {

@@ -28,11 +28,25 @@ export function historyBuilder(): HistoryBuilder {
     const [from, to] = during ?? [(clock += 1), (clock += 1)];
     clock = Math.max(clock, from, to ?? 0);
     const line: OperationLine = {
-      ...{ run: 'by hand', process: 1, session: null, region: 'us', type: 'x', id: '1', field: 'f' },
-      ...{ kind, input, output, outcome: to === null ? 'unknown' : 'ok' },
-      ...{ invoked: nanoseconds(from), completed: to === null ? null : nanoseconds(to) },
-      ...{ consistency: 'eventual', acks: 'local', maxWaitMillis: null, stalenessMillis: null },
-      ...{ mutationId: kind === 'read' ? null : `m${operations.length}`, dot: null },
+      run: 'by hand',
+      process: 1,
+      session: null,
+      region: 'us',
+      type: 'x',
+      id: '1',
+      field: 'f',
+      kind,
+      input,
+      output,
+      outcome: to === null ? 'unknown' : 'ok',
+      invoked: nanoseconds(from),
+      completed: to === null ? null : nanoseconds(to),
+      consistency: 'eventual',
+      acks: 'local',
+      maxWaitMillis: null,
+      stalenessMillis: null,
+      mutationId: kind === 'read' ? null : `m${operations.length}`,
+      dot: null,
       ...details,
     };
     operations.push(line);

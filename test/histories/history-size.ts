@@ -32,8 +32,12 @@ export function sizeOfHistory(
     Math.max(0, ...perKey.map((lines) => lines.filter(matches).length));
   return {
     done: operations.filter(({ outcome, output }) => outcome !== 'fail' || output === false).length,
-    ...{ ok: count('ok'), fail: count('fail'), unknown: count('unknown'), clients },
-    ...{ faults: faults.length, finals: [...new Set(finals.map(({ region }) => region))].toSorted() },
+    ok: count('ok'),
+    fail: count('fail'),
+    unknown: count('unknown'),
+    clients,
+    faults: faults.length,
+    finals: [...new Set(finals.map(({ region }) => region))].toSorted(),
     keys: perKey.length,
     operationsPerKeyMax: maxPerKey(() => true),
     unknownsPerKeyMax: maxPerKey(({ outcome }) => outcome === 'unknown'),

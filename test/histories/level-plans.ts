@@ -45,11 +45,19 @@ function planOf(level: Level): HistoryPlan {
   const clientOptions = clientOptionsOf[level];
   if (level === 'strong')
     return {
-      ...{ name: level, level, clientOptions, limits: strongLimits, typePrefix: 'strong_' },
+      name: level,
+      level,
+      clientOptions,
+      limits: strongLimits,
+      typePrefix: 'strong_',
       kinds: ['note', 'note', 'tags', 'tally', 'duo'],
     };
   return {
-    ...{ name: level, level, clientOptions, limits: eventualLimits, typePrefix: '' },
+    name: level,
+    level,
+    clientOptions,
+    limits: eventualLimits,
+    typePrefix: '',
     kinds: eventualKinds,
   };
 }

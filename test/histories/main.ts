@@ -125,7 +125,11 @@ async function recordPlans(
   const startedAt = performance.now();
   try {
     const histories = await recordHistories(requests, {
-      ...{ harness, seed, millisMax, faultsEndAfterMillis, faults: faultPlans[faults] },
+      harness,
+      seed,
+      millisMax,
+      faultsEndAfterMillis,
+      faults: faultPlans[faults],
     });
     const seconds = secondsSince(startedAt);
     for (const [index, { plan, run, path }] of requests.entries()) {

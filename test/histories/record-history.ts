@@ -72,17 +72,15 @@ function startLoad(
 ): HistoryLoad {
   return startHistoryLoad({
     workload: createWorkload(recorder, harness.clients, patienceMillis),
-    ...{
-      plan,
-      regions: harness.regions,
-      run,
-      seed,
-      clients,
-      operations,
-      operationsMin,
-      perSecond,
-      millisMax,
-    },
+    plan,
+    regions: harness.regions,
+    run,
+    seed,
+    clients,
+    operations,
+    operationsMin,
+    perSecond,
+    millisMax,
     progressMillisMax: faultsEndAfterMillis,
   });
 }

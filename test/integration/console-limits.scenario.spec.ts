@@ -82,7 +82,9 @@ async function writeMany(
       const start = next;
       next = Math.min(count, start + batchSize);
       const changes = Array.from({ length: next - start }, (_, index): BatchChange => ({
-        ...{ type: 'cart', id: idOf(start + index), operations: [operation] },
+        type: 'cart',
+        id: idOf(start + index),
+        operations: [operation],
         mutationId: randomUUID(),
       }));
       // A busy region refuses changes or whole batches, which can be sent again.

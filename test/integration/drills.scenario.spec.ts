@@ -83,7 +83,8 @@ import { drill } from ${JSON.stringify(join(repositoryRoot, 'libs', 'testing', '
 export default drill('endless', {
   config: ${JSON.stringify(compiledModule('api/declaration.js'))},
   regions: ['us', 'eu'],
-  ...{ perSecond: 1, stepSeconds: 1 },
+  perSecond: 1,
+  stepSeconds: 1,
   load: (atoll) => atoll.session().cart.change('1', { field: 'views', op: 'increment', by: 1 }),
   steps: { 'eu is cut off': (atoll) => atoll.cut('eu').then(() => new Promise(() => undefined)) },
   expect: {},

@@ -62,12 +62,20 @@ async function expectWorking(from: string, to: string): Promise<void> {
 }
 
 const command = {
-  ...{ entity: { type: 'payment', id: idIn('payment', 0) }, kind: 'update', mutationId: 'm', digest: 'd' },
-  ...{ operations: [{ field: 'state', op: 'set', value: 1 }], sessionVector: {}, bytes: 1 },
-  ...{ isFirstTry: false, needsAcks: false },
+  entity: { type: 'payment', id: idIn('payment', 0) },
+  kind: 'update',
+  mutationId: 'm',
+  digest: 'd',
+  operations: [{ field: 'state', op: 'set', value: 1 }],
+  sessionVector: {},
+  bytes: 1,
+  isFirstTry: false,
+  needsAcks: false,
 };
 const withCommand = (changes: object): object => ({
-  ...{ kind: 'command', shard: 0, waitMillis: 1_000 },
+  kind: 'command',
+  shard: 0,
+  waitMillis: 1_000,
   command: { ...command, ...changes },
 });
 
@@ -101,7 +109,10 @@ describe('with the key of another region', () => {
     const malformed = (): Promise<never> => Promise.resolve(Buffer.from('{"kind":"promised"}') as never);
     let requests = 0;
     const end = await regions.impersonate('eu', {
-      ...{ fetch: malformed, cursors: malformed, grantEscrow: malformed, forward: malformed },
+      fetch: malformed,
+      cursors: malformed,
+      grantEscrow: malformed,
+      forward: malformed,
       request: () => ((requests += 1), malformed()),
       relayHeartbeat: () => undefined,
     });

@@ -185,7 +185,8 @@ import { drillDeployed } from ${JSON.stringify(join(repositoryRoot, 'libs', 'tes
 export default drillDeployed('deployed', {
   regions: JSON.parse(process.env.REGIONS),
   token: process.env.ATOLL_TOKEN,
-  ...{ perSecond: 5, stepSeconds: 1 },
+  perSecond: 5,
+  stepSeconds: 1,
   load: (atoll) => atoll.session().product.change('1', { field: 'sold', op: 'increment', by: 1 }),
   steps: {
     'a fault': { run: 'echo fault >> log', revert: 'echo end >> log' },

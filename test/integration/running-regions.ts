@@ -140,7 +140,11 @@ export class RunningRegions {
     const { grpcPort } = this.options.get(region) as StartOptions;
     const ignore = (): void => undefined;
     const server = await startPeerServer(`127.0.0.1:${grpcPort}`, {
-      ...{ region, handlers, onHeartbeat: ignore, onAck: ignore, onNotification: ignore },
+      region,
+      handlers,
+      onHeartbeat: ignore,
+      onAck: ignore,
+      onNotification: ignore,
       calls: new CallAuthenticator(region, () => this.secretsOf(region)),
     });
     return async () => {

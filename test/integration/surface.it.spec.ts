@@ -243,8 +243,16 @@ describe('an overloaded region', () => {
     ]);
     const [batches, batchChanges, singles] = [50, 500, 100];
     const { acknowledged, rejected, gaugeMax } = await flood({
-      ...{ base: us, grpc: grpcUs, type: 'cart', field: 'views', ids, batches, batchChanges, singles },
-      ...{ gauges: [...limits.keys()], pollMillis: 100 },
+      base: us,
+      grpc: grpcUs,
+      type: 'cart',
+      field: 'views',
+      ids,
+      batches,
+      batchChanges,
+      singles,
+      gauges: [...limits.keys()],
+      pollMillis: 100,
     });
     expect([...rejected.keys()].filter((code) => !Object.hasOwn(errorCatalogue, code))).toEqual([]);
     expect(rejected.get('overloaded')).toBeGreaterThan(1_000);

@@ -73,8 +73,13 @@ export const wrong: EntityOperation<Cart> = { field: 'coupon', op: 'set', value:
 `;
 
 const compilerOptions = {
-  ...{ target: 'es2023', module: 'nodenext', strict: true, noEmit: true, skipLibCheck: false },
-  ...{ types: ['node'], exactOptionalPropertyTypes: true },
+  target: 'es2023',
+  module: 'nodenext',
+  strict: true,
+  noEmit: true,
+  skipLibCheck: false,
+  types: ['node'],
+  exactOptionalPropertyTypes: true,
 };
 
 /** A test of a service, as its author writes it. The declaration lies in another folder, with another copy of the schema package. */

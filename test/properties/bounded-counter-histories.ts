@@ -340,8 +340,16 @@ class HistoryRun {
     region.clock = clock;
     region.seq += 1;
     const event: Event = {
-      ...{ shard: 0, prev: '', entity: sampleEntity, kind, schemaVersion: this.type.schemaVersion },
-      ...{ changes: decided.changes, mutation: { id: mutation, digest: '' }, dot, time, context },
+      shard: 0,
+      prev: '',
+      entity: sampleEntity,
+      kind,
+      schemaVersion: this.type.schemaVersion,
+      changes: decided.changes,
+      mutation: { id: mutation, digest: '' },
+      dot,
+      time,
+      context,
     };
     this.events = [...this.events, event];
     this.#apply(region, event);

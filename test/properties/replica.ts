@@ -112,7 +112,11 @@ export class IncrementalConflicts {
       const events = log.filter(({ dot }) => dot.seq > seqOf(from, dot.actor));
       const index = this.#index === undefined ? {} : { index: this.#index };
       const found = findConflicts({
-        ...{ type, event, state, tail: { above, events }, pairsMax: this.pairsMax },
+        type,
+        event,
+        state,
+        tail: { above, events },
+        pairsMax: this.pairsMax,
         ...index,
       });
       if (found.kind === 'pairs') return found.pairs;

@@ -39,7 +39,10 @@ import { malformed } from './world/malformed.js';
 const regions = ['us', 'eu', 'ap'];
 const shards = 2;
 const likes: EntityType = {
-  ...{ name: 'likes', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+  name: 'likes',
+  schemaVersion: 1,
+  onDelete: 'update-wins',
+  consistency: 'eventual',
   fields: new Map([
     ['state', { policy: lastWriterWins() }],
     ['count', { policy: counter() }],
@@ -90,12 +93,25 @@ const counters = { shard: 0, type: 'likes', id: 'e0' };
 const succession = { actor: 'eu~2', replaces: ['eu~1'], signature: 's' };
 type PartKey = 'entity' | 'key' | 'kind' | 'hasObserved' | 'operations';
 const partOf = (id: string): Pick<PreparedCommand, PartKey> => ({
-  ...{ entity: { type: 'payment', id }, key: `payment/${id}`, kind: 'update', hasObserved: true },
+  entity: { type: 'payment', id },
+  key: `payment/${id}`,
+  kind: 'update',
+  hasObserved: true,
   operations: [{ field: 'state', op: 'set', value: { a: [1] } }],
 });
 const common: Omit<PreparedCommand, PartKey> = {
-  ...{ mutationId: 'm', digest: 'd', isFirstTry: false, sessionVector: vector, needsAcks: true, bytes: 9 },
-  ...{ acks: 'majority', consistency: 'causal', trace: 't', caller: 'c', note: 'n', isAnsweredEarly: false },
+  mutationId: 'm',
+  digest: 'd',
+  isFirstTry: false,
+  sessionVector: vector,
+  needsAcks: true,
+  bytes: 9,
+  acks: 'majority',
+  consistency: 'causal',
+  trace: 't',
+  caller: 'c',
+  note: 'n',
+  isAnsweredEarly: false,
 };
 const conflict = { field: 'state', low: dot, high: { actor: 'us~1', seq: 1 }, places: [''] };
 
@@ -113,10 +129,18 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
   move: { kind: 'move', shard: 0, type: 'payment', to: 'strong', phase: 0, isAbort: false, mayForward: true },
   mode: { kind: 'mode', shard: 0, type: 'payment' },
   command: {
-    ...{ kind: 'command', shard: 0, waitMillis: 200 },
+    kind: 'command',
+    shard: 0,
+    waitMillis: 200,
     command: {
-      ...{ ...partOf('e0'), ...common, observed: vector, ifMatch: [vector], resolves: ['c'], conflict },
-      ...{ also: [{ ...partOf('e1'), ...common }], dependencies: new Map([[0, vector]]) },
+      ...partOf('e0'),
+      ...common,
+      observed: vector,
+      ifMatch: [vector],
+      resolves: ['c'],
+      conflict,
+      also: [{ ...partOf('e1'), ...common }],
+      dependencies: new Map([[0, vector]]),
     },
   },
   types: { kind: 'types', names: ['payment'] },
@@ -125,16 +149,29 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
   join: { kind: 'join', shard: 0, succession, lastSeqs: [['eu~1', 1]] },
   database: { kind: 'database' },
   read: {
-    ...{ kind: 'read', mayForward: false, waitMillis: 200 },
+    kind: 'read',
+    mayForward: false,
+    waitMillis: 200,
     reads: [{ shard: 0, entities: [{ type: 'payment', id: 'e0' }] }],
   },
 };
 
 const plainCommand: Request = {
-  ...{ kind: 'command', shard: 0, waitMillis: 200 },
+  kind: 'command',
+  shard: 0,
+  waitMillis: 200,
   command: {
-    ...{ ...partOf('e0'), mutationId: 'plain', digest: 'd', isFirstTry: false, hasObserved: false },
-    ...{ sessionVector: new Map(), needsAcks: false, bytes: 9, resolves: ['x'], note: 'n', caller: 'c' },
+    ...partOf('e0'),
+    mutationId: 'plain',
+    digest: 'd',
+    isFirstTry: false,
+    hasObserved: false,
+    sessionVector: new Map(),
+    needsAcks: false,
+    bytes: 9,
+    resolves: ['x'],
+    note: 'n',
+    caller: 'c',
   },
 };
 
@@ -190,7 +227,10 @@ const responses: { readonly [Kind in Response['kind']]: Extract<Response, { read
     kind: 'types',
     types: [
       {
-        ...{ name: 'payment', schemaVersion: 1, onDelete: 'update-wins', consistency: 'strong' },
+        name: 'payment',
+        schemaVersion: 1,
+        onDelete: 'update-wins',
+        consistency: 'strong',
         partitionBy: { idBefore: ':' },
         fields: { state: { policy: { name: 'counter', version: 1 }, fallback: null, isLearned: true } },
       },
@@ -229,7 +269,11 @@ it('notifications, heartbeats and acks', async () => {
   const sent = Object.values(notifications).flatMap((one) => faulty(encodeNotification(one, testHashing)));
   for (const payload of sent) eu.notify('us', payload);
   const heartbeat: Heartbeat = {
-    ...{ region: 'eu', actor: 'eu~1', process: 'eu-1', number: 1, wallMillis: world.clock.wallMillis() },
+    region: 'eu',
+    actor: 'eu~1',
+    process: 'eu-1',
+    number: 1,
+    wallMillis: world.clock.wallMillis(),
     echoes: [{ region: 'us', process: 'us-1', number: 1, delayMillis: 1 }],
     shards: [{ shard: 0, lastSeq: 1, stored: vector, applied: vector }],
     typeHashes: new Map([['likes', 'x']]),
@@ -254,8 +298,13 @@ it('requests for escrow', async () => {
   const world = await started();
   const eu = world.network.of('eu')[0]!;
   const request: EscrowRequest = {
-    ...{ entity: { type: 'likes', id: 'e0' }, field: 'count', side: 'spend', to: 'eu~1' },
-    ...{ need: 1, want: 2, mutationId: 'us.1' },
+    entity: { type: 'likes', id: 'e0' },
+    field: 'count',
+    side: 'spend',
+    to: 'eu~1',
+    need: 1,
+    want: 2,
+    mutationId: 'us.1',
   };
   const messages = asReceived<EscrowRequestMessage>('TransferEscrow', encodeEscrowRequest(request));
   for (const message of messages) {

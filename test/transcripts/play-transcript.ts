@@ -18,7 +18,10 @@ const options = { maxWaitMillis: 8_000 };
 const eventualType = (name: string, fields: Readonly<Record<string, Field>>): [string, EntityType] => [
   name,
   {
-    ...{ name, schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+    name,
+    schemaVersion: 1,
+    onDelete: 'update-wins',
+    consistency: 'eventual',
     fields: new Map(Object.entries(fields)),
   },
 ];
@@ -41,7 +44,10 @@ export async function playTranscript(transcript: string): Promise<string> {
   let output: string[] = [];
   let beganMillis = 0;
   const world = await MemoryWorld.started({
-    ...{ regions, types, shards: 1, linkMillis },
+    regions,
+    types,
+    shards: 1,
+    linkMillis,
     observe: (region, ports) =>
       observeRegion(region, ports, (...line) => record(ports.clock.monotonicMillis(), line)),
   });
@@ -116,7 +122,8 @@ async function request(
       const [field = '', text = '', key] = rest;
       const argument = { [action === 'set' ? 'value' : 'by']: JSON.parse(text) as Json };
       const command = {
-        ...{ entity: entityOf(target), kind: 'update' as const },
+        entity: entityOf(target),
+        kind: 'update' as const,
         operations: [{ field, op: action, ...argument }],
         ...(key !== undefined && { mutationId: key.replace('key=', '') }),
       };

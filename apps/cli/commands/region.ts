@@ -102,7 +102,9 @@ function addChange(parent: Command, invocation: Invocation, change: 'add' | 'rem
         const others = regions.filter((one) => change === 'add' || one.region !== region);
         const target = chooseRegion(flags.region === undefined ? others : regions, flags.region);
         const wanted = {
-          ...{ change, region, dryRun: flags.apply !== true },
+          change,
+          region,
+          dryRun: flags.apply !== true,
           ...(flags.witness === true && { witness: true }),
           ...(flags.stopped === true && { stopped: true }),
         };

@@ -36,8 +36,14 @@ it('names a field that two regions declare differently', async () => {
 it('names the versions of two regions that do not work together', async () => {
   const afterHeartbeat = (): Promise<string> => {
     servers.at('us').process.handlers.relayHeartbeat({
-      ...{ region: 'eu', actor: 'eu~1', process: 'eu-2', number: 1 },
-      ...{ echoes: [], shards: [], typeHashes: new Map(), protocol: { version: 101, oldest: 100 } },
+      region: 'eu',
+      actor: 'eu~1',
+      process: 'eu-2',
+      number: 1,
+      echoes: [],
+      shards: [],
+      typeHashes: new Map(),
+      protocol: { version: 101, oldest: 100 },
     });
     return status();
   };

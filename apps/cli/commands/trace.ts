@@ -104,7 +104,11 @@ async function placeOf(
   entity: EntityRef | undefined,
 ): Promise<EventPlace> {
   const place = (state: EventPlace['state'], detail = '', stamped: string | null = null): EventPlace => ({
-    ...{ region: region.region, dot, state, detail, stamped },
+    region: region.region,
+    dot,
+    state,
+    detail,
+    stamped,
   });
   try {
     const entry = entity === undefined ? undefined : await findInHistory(region, entity, dot);

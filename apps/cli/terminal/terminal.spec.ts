@@ -78,8 +78,14 @@ describe('an output with several results', () => {
 describe('the exit code', () => {
   const problem = (code: string, retryable = false): RequestRefused =>
     new RequestRefused({
-      ...{ status: 400, code, title: '', detail: '', retryable },
-      ...{ requestId: '', region: '', errors: [] },
+      status: 400,
+      code,
+      title: '',
+      detail: '',
+      retryable,
+      requestId: '',
+      region: '',
+      errors: [],
     });
 
   it.each([

@@ -189,7 +189,12 @@ function ForPeople({ types, regions, counts, canWrite, hasPlay, source, conflict
             <Decision
               key={`${source} ${keyOf(chosen)}`}
               subject={chosen}
-              {...{ source, regions, description, canWrite, back, next }}
+              source={source}
+              regions={regions}
+              description={description}
+              canWrite={canWrite}
+              back={back}
+              next={next}
               onDecided={(text) => {
                 decided.value = new Map(decided.value).set(keyOf(chosen), `decided: ${text}`);
                 counts.refresh();
@@ -242,7 +247,8 @@ function Rules({ counts, source }: { readonly counts: ConflictCounts; readonly s
             {fields.map((count) => (
               <Rule
                 key={`${source} ${count.type} ${count.field}`}
-                {...{ count, source }}
+                count={count}
+                source={source}
                 regions={counts.regions}
               />
             ))}

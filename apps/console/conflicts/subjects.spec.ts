@@ -6,7 +6,12 @@ import { describeReason, describeSide, groupConflicts, operationsOf, sidesOf } f
 function side(dot: string, change: Json, more: Partial<ConflictSide> = {}): ConflictSide {
   const time = { wallMillis: 0, counter: 0 };
   return {
-    ...{ dot, region: dot.slice(0, 2), time, caller: null, note: null, kept: true },
+    dot,
+    region: dot.slice(0, 2),
+    time,
+    caller: null,
+    note: null,
+    kept: true,
     change: { kind: 'update', changes: [change] },
     ...more,
   };
@@ -14,8 +19,15 @@ function side(dot: string, change: Json, more: Partial<ConflictSide> = {}): Conf
 
 function conflict(low: ConflictSide, high: ConflictSide, more: Partial<Conflict> = {}): Conflict {
   return {
-    ...{ id: `${low.dot} ${high.dot}`, type: 'meeting', entityId: '1', field: 'slot', policy: 'multi-value' },
-    ...{ low, high, resolvedBy: null, detectedMillis: 1 },
+    id: `${low.dot} ${high.dot}`,
+    type: 'meeting',
+    entityId: '1',
+    field: 'slot',
+    policy: 'multi-value',
+    low,
+    high,
+    resolvedBy: null,
+    detectedMillis: 1,
     ...more,
   };
 }
@@ -81,14 +93,20 @@ it('says why a rule kept a change', () => {
 
 describe('after a delete', () => {
   const policies = {
-    ...{ name: 'last-writer-wins', sold: 'counter', tags: 'add-wins-set', best: 'max-register', on: 'flag' },
+    name: 'last-writer-wins',
+    sold: 'counter',
+    tags: 'add-wins-set',
+    best: 'max-register',
+    on: 'flag',
   };
   const fields = Object.fromEntries(
     Object.entries(policies).map(([field, name]) => [field, { policy: { name }, fallback: null }]),
   );
   const lines = { policy: { name: 'add-wins-map', of: { name: 'counter' } }, fallback: {} };
   const description: EntityTypeDescription = {
-    ...{ name: 'cart', schemaVersion: 1, consistency: 'eventual' },
+    name: 'cart',
+    schemaVersion: 1,
+    consistency: 'eventual',
     fields: { ...fields, lines },
   };
 
@@ -111,10 +129,15 @@ describe('after a delete', () => {
     const { name } = fields;
     const onlyLines = { ...description, fields: { lines } };
     expect(operationToConfirm(onlyLines, { lines: { tea: 1 } })).toEqual({
-      ...{ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 0 } },
+      field: 'lines',
+      op: 'at',
+      key: 'tea',
+      then: { op: 'increment', by: 0 },
     });
     expect(operationToConfirm({ ...description, fields: { name: name! } }, { name: 'Bo' })).toEqual({
-      ...{ field: 'name', op: 'set', value: 'Bo' },
+      field: 'name',
+      op: 'set',
+      value: 'Bo',
     });
   });
 });

@@ -61,7 +61,13 @@ export function EntitiesPage({ types, regions, type, id, canWrite }: EntitiesPag
           <EntityList key={name} type={name} regions={regions} />
         </>
       ) : (
-        <EntityDetails key={`${name}/${id}`} {...{ description, id, regions, canWrite }} />
+        <EntityDetails
+          key={`${name}/${id}`}
+          description={description}
+          id={id}
+          regions={regions}
+          canWrite={canWrite}
+        />
       )}
     </main>
   );

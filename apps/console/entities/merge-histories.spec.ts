@@ -5,9 +5,19 @@ import { drawGraph, findParents, mergeHistories } from './merge-histories.js';
 
 function event(dot: string, wallMillis: number, context: Seen): HistoryEntry {
   return {
-    ...{ dot, origin: dot.slice(0, 2), kind: 'update', changes: [], context, observed: null },
-    ...{ time: { wallMillis, counter: 0 }, mutationId: dot, bytes: 0, caller: null, note: null },
-    ...{ state: 'applied', reason: null },
+    dot,
+    origin: dot.slice(0, 2),
+    kind: 'update',
+    changes: [],
+    context,
+    observed: null,
+    time: { wallMillis, counter: 0 },
+    mutationId: dot,
+    bytes: 0,
+    caller: null,
+    note: null,
+    state: 'applied',
+    reason: null,
   };
 }
 

@@ -71,7 +71,10 @@ it('lets each region change any declared type in Play', () => {
   );
   for (const [field, description] of Object.entries(fields)) {
     const declared: EntityTypeDescription = {
-      ...{ name: 'all', schemaVersion: 1, consistency: 'eventual', fields: { [field]: description } },
+      name: 'all',
+      schemaVersion: 1,
+      consistency: 'eventual',
+      fields: { [field]: description },
     };
     expect(ownTypes([declared])).toEqual([declared]);
     const { first, steps, rows } = ownEntity(declared);

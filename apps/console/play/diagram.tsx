@@ -121,12 +121,12 @@ function Drawing({ session, width }: { readonly session: PlaySession; readonly w
         </text>
       ))}
       {changes.map((change) => (
-        <Way key={change.dot} {...{ change, session, xOf, yOf, now }} />
+        <Way key={change.dot} change={change} session={session} xOf={xOf} yOf={yOf} now={now} />
       ))}
       {changes.map(({ dot, from, at, label }) => (
         <g key={dot} class={`region-${regions.indexOf(from)}`}>
           <circle class="dot" cx={xOf(from)} cy={yOf(at)} r={5} />
-          <Label {...{ x: xOf(from), y: yOf(at), width, isNarrow, isFirst: from === regions[0] }}>
+          <Label x={xOf(from)} y={yOf(at)} width={width} isNarrow={isNarrow} isFirst={from === regions[0]}>
             {label}
           </Label>
         </g>
@@ -134,7 +134,13 @@ function Drawing({ session, width }: { readonly session: PlaySession; readonly w
       {refused.map(({ region, at }) => (
         <g key={at} class="refused">
           <path d={crossAt(xOf(region), yOf(at))} />
-          <Label {...{ x: xOf(region), y: yOf(at), width, isNarrow, isFirst: region === regions[0] }}>
+          <Label
+            x={xOf(region)}
+            y={yOf(at)}
+            width={width}
+            isNarrow={isNarrow}
+            isFirst={region === regions[0]}
+          >
             refused
           </Label>
         </g>

@@ -27,7 +27,10 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
     const text = argumentFor(form, region, value);
     const label = [form.name.toLowerCase(), form.key === 'none' ? '' : 'a', text].filter(Boolean).join(' ');
     return {
-      ...{ name: label, description: `${field}: ${label}`, label: `${field}: ${label}`, type },
+      name: label,
+      description: `${field}: ${label}`,
+      label: `${field}: ${label}`,
+      type,
       operations: [buildOperation(field, form, { key: 'a', text: quoted(form, text) })],
       replaces: isStrong ? 'agreed' : 'shown',
       ...(isStrong && { maxWaitMillis: electionMillisMax }),

@@ -38,7 +38,7 @@ export function RegionCard({ session, region, index }: CardProps) {
         })}
       </ul>
       <footer>
-        <State {...{ session, region }} />
+        <State session={session} region={region} />
       </footer>
     </section>
   );

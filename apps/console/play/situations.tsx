@@ -397,7 +397,10 @@ const payment: Situation = {
   clients: tills,
   first: [
     {
-      ...{ name: 'Ask for 42 €', description: 'Ask for 42 €', label: '42 €', type: 'payment' },
+      name: 'Ask for 42 €',
+      description: 'Ask for 42 €',
+      label: '42 €',
+      type: 'payment',
       operations: [{ field: 'cents', op: 'set', value: 4_200 }],
       maxWaitMillis: electionMillisMax,
     },
@@ -453,7 +456,10 @@ function writeToAll(value: string): readonly Action[] {
   return [
     { ...common, label: value, type: 'profile', operations: [{ field: 'city', op: 'set', value }] },
     {
-      ...{ ...common, label: '', type: 'meeting', replaces: 'shown' },
+      ...common,
+      label: '',
+      type: 'meeting',
+      replaces: 'shown',
       operations: [{ field: 'slot', op: 'set', value }],
     },
     { ...common, label: '', type: 'article', operations: [{ field: 'tags', op: 'add', element: value }] },

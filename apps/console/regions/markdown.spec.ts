@@ -41,7 +41,10 @@ Later.
 
 it('has a runbook for each problem of a region', () => {
   const topology = {
-    ...{ region: 'us', problem: 'the disk is full', isolated: true, owned: [1] },
+    region: 'us',
+    problem: 'the disk is full',
+    isolated: true,
+    owned: [1],
     stoppedStreams: [{ dot: 'eu~1:0:1', advice: 'look' }],
   } as unknown as Topology;
   const link = {

@@ -14,7 +14,9 @@ const context = {
 
 function exampleThat(whilePartitioned: () => Promise<unknown>): Example {
   return {
-    ...{ name: '', summary: '', whilePartitioned },
+    name: '',
+    summary: '',
+    whilePartitioned,
     entity: () => ({ type: 'post', id: '1' }),
     show: () => '',
     expect: () => [],

@@ -105,7 +105,10 @@ function compareDocument(
   );
   const { writers, transactions, runs, longestChain } = document;
   return {
-    ...{ transactions, writers, runs, longestChain },
+    transactions,
+    writers,
+    runs,
+    longestChain,
     equalsBareReplay: texts.every((text) => text === document.text),
     sameInAllRegions: texts.every((text) => text === texts[0]),
   };

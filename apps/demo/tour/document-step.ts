@@ -48,8 +48,12 @@ export async function replayText({
   );
   await replayDocument({ workload, entity, regions: shortest, runs, bare });
   return {
-    ...{ entity, writers: shortest, transactions: input.transactions },
-    ...{ runs: runs.length, longestChain: chain, text: bare.text },
+    entity,
+    writers: shortest,
+    transactions: input.transactions,
+    runs: runs.length,
+    longestChain: chain,
+    text: bare.text,
   };
 }
 

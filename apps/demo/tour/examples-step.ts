@@ -18,7 +18,9 @@ export async function runExamplesStep(step: ExamplesStep): Promise<readonly Exam
   const { workload, stack, run, output, converge } = step;
   const results = await runExamples(
     {
-      ...{ workload, runId: run, converge },
+      workload,
+      runId: run,
+      converge,
       regions: stack.regions.map(({ region }) => region),
       async cutLinks() {
         await cutAll(stack);

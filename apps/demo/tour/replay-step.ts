@@ -87,7 +87,11 @@ export async function replayLines(step: ReplayStep): Promise<ReplayedLines> {
   const progress = trackProgress(total);
   const counts = startCounts();
   const replay: RetailReplay = {
-    ...{ workload, lines: input.lines, plan, progress, counts },
+    workload,
+    lines: input.lines,
+    plan,
+    progress,
+    counts,
     pace: paceOf(rateByLoad(load)),
   };
   const { longest } = await rankedPairs(stack);

@@ -112,7 +112,8 @@ function chooseFields(
     const leftToPeople = fieldsLeftToPeople(one);
     return names
       .map((name): DecidedField => ({
-        ...{ type: one.name, field: name },
+        type: one.name,
+        field: name,
         decision: leftToPeople.includes(name) ? 'person' : 'rule',
       }))
       .filter((found) => field === undefined || found.field === field)

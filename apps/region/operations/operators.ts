@@ -124,7 +124,11 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
 }
 
 const alreadyJoined = async (): Promise<JoinReport> => ({
-  ...{ state: 'joined', isApplied: false, reason: null, missing: 0, onlyHere: 0 },
+  state: 'joined',
+  isApplied: false,
+  reason: null,
+  missing: 0,
+  onlyHere: 0,
 });
 
 /** Operations that change how the regions work together. All are audited, and dry runs by default. */
@@ -263,8 +267,11 @@ function describeShard(
   const ofShard = cursors.get(owner.shard) ?? new Map();
   const { actors, ...described } = owner;
   return {
-    ...{ ...described, joined: actors.isJoined },
-    ...{ leader: region, epoch: formatEpoch(epoch), cursors: vectorObject(ofShard) },
+    ...described,
+    joined: actors.isJoined,
+    leader: region,
+    epoch: formatEpoch(epoch),
+    cursors: vectorObject(ofShard),
   };
 }
 
@@ -298,7 +305,10 @@ function describeMode({
 function describeEscrowOperation(region: string, { isExecuted, found, counters }: EscrowOperationResult) {
   const described = counters.map(({ entity, actor, spend, increment, done }) => ({
     ...entity,
-    ...{ actor, spend, increment, done },
+    actor,
+    spend,
+    increment,
+    done,
   }));
   return { body: { region, applied: isExecuted, found, counters: described } };
 }

@@ -230,7 +230,12 @@ function throwIncompleteTransaction(error: unknown, changes: readonly Transactio
   const changed = changedEntities(outcome, changes);
   throw new OperatingError('acks_incomplete', error.message, {
     members: {
-      ...{ mutationId, changes: changed, session, replayed, confirmed, unconfirmed },
+      mutationId,
+      changes: changed,
+      session,
+      replayed,
+      confirmed,
+      unconfirmed,
       ...epochField(outcome),
     },
   });
@@ -290,7 +295,12 @@ function submitChange(
   change: BatchChange,
 ): Promise<WriteOutcome> {
   const request: RequestContext = {
-    ...{ requestId, caller, level, acks, maxWaitMillis, trace },
+    requestId,
+    caller,
+    level,
+    acks,
+    maxWaitMillis,
+    trace,
     session: change.session ?? session,
     mutationId: readMutationId(change.mutationId),
     ifMatch: readCondition(change, ''),

@@ -140,7 +140,10 @@ class GuardedCall {
     let accepted: AcceptedCall;
     try {
       accepted = rules.accept({
-        ...{ path, metadata, peer, connection },
+        path,
+        metadata,
+        peer,
+        connection,
         certificate: () => verifiedCertificate(stream),
       });
     } catch (error) {

@@ -80,8 +80,13 @@ describe('encoding of heartbeats', () => {
 
 it('rejects a request for escrow that names what no client could', () => {
   const request: EscrowRequest = {
-    ...{ entity: { type: 'stock', id: 'a' }, field: 'units', side: 'spend', to: 'eu~1' },
-    ...{ need: 1, want: 2, mutationId: 'us.1' },
+    entity: { type: 'stock', id: 'a' },
+    field: 'units',
+    side: 'spend',
+    to: 'eu~1',
+    need: 1,
+    want: 2,
+    mutationId: 'us.1',
   };
   const good = encodeEscrowRequest(request);
   expect(decodeEscrowRequest(good)).toEqual(request);

@@ -141,8 +141,13 @@ describe('the peer service', () => {
     const idleCall = callOfEu('StreamHeartbeats');
     const send = ({ stream }: RawCall, number: number): void => {
       const sent: Heartbeat = {
-        ...{ region: 'eu', actor: 'eu~1', process: 'p', number },
-        ...{ echoes: [], shards: [], typeHashes: new Map() },
+        region: 'eu',
+        actor: 'eu~1',
+        process: 'p',
+        number,
+        echoes: [],
+        shards: [],
+        typeHashes: new Map(),
       };
       const message = idleCall.key.sign(number - 1, requestSerialize(encodeHeartbeat(sent)));
       stream.write(Buffer.concat([messageStart(message.length, 0), message]));

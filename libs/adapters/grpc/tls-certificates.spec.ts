@@ -33,7 +33,9 @@ async function startUs(certificates: TlsCertificates | undefined) {
   };
   const handlers = { request: (_caller: string, payload: Uint8Array) => respond(payload), forward: respond };
   const server = await startPeerServer('127.0.0.1:0', {
-    ...{ region: 'us', certificates, calls: new CallAuthenticator('us', () => secrets) },
+    region: 'us',
+    certificates,
+    calls: new CallAuthenticator('us', () => secrets),
     handlers: handlers as unknown as PeerHandlers,
     onHeartbeat: () => undefined,
     onAck: () => undefined,
@@ -46,7 +48,9 @@ async function startUs(certificates: TlsCertificates | undefined) {
 
 function connect(region: string, files: CertificateFiles | undefined, address: string): GrpcPeers {
   const peers = new GrpcPeers({
-    ...{ region, secrets: () => secrets, certificates: files && new TlsCertificates(files) },
+    region,
+    secrets: () => secrets,
+    certificates: files && new TlsCertificates(files),
     endpoints: new Map(region === 'us' ? [] : [['us', [address]]]),
   });
   closers.push(() => peers.close());
@@ -112,7 +116,9 @@ describe('peers over TLS', () => {
     const client = new TlsCertificates({ ...eu!, ca: both });
     const peers = (): GrpcPeers => {
       const connected = new GrpcPeers({
-        ...{ region: 'eu', secrets: () => secrets, certificates: client },
+        region: 'eu',
+        secrets: () => secrets,
+        certificates: client,
         endpoints: new Map([['us', [address]]]),
       });
       closers.push(() => connected.close());

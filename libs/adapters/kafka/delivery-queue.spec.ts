@@ -73,7 +73,10 @@ describe('DeliveryQueue', () => {
   it('lets other work run between two batches', async () => {
     const order: string[] = [];
     const queue = new DeliveryQueue({
-      ...{ bufferedBytesMax: 1_000_000, deliverBytesMax: 1, redeliverMillis: 1, onFailure: () => undefined },
+      bufferedBytesMax: 1_000_000,
+      deliverBytesMax: 1,
+      redeliverMillis: 1,
+      onFailure: () => undefined,
       deliver: (records) => {
         order.push(namesOf(records));
         setImmediate(() => order.push('other'));

@@ -273,8 +273,19 @@ describe('SQL views', () => {
       { name: 'cart', fields: declared.map(([name, { policy }]) => ({ name, policy: policy.description })) },
     ]);
     const row = {
-      ...{ owner: 'ada', paid: true, cents: 250, weight: 0.1, views: 7, units: { value: 3, escrow: {} } },
-      ...{ gift: false, best: 2.5, state: 'open', body: 'a\nb', lines: { tea: 2 }, tags: ['x'], any: [1] },
+      owner: 'ada',
+      paid: true,
+      cents: 250,
+      weight: 0.1,
+      views: 7,
+      units: { value: 3, escrow: {} },
+      gift: false,
+      best: 2.5,
+      state: 'open',
+      body: 'a\nb',
+      lines: { tea: 2 },
+      tags: ['x'],
+      any: [1],
     };
     const writer = await Writer.of(log);
     await writer.write({

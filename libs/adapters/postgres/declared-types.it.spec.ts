@@ -28,7 +28,11 @@ function declared(options: Partial<EntityOptions<Fields>> = {}): EntityTypes {
 
 const withNote = (note: Fields[string]): Partial<EntityOptions<Fields>> => ({ fields: { ...fields, note } });
 const longest = custom({
-  ...{ name: 'longest', version: 1, initial: '', operations: ['write'], samples: [{ op: 'write' }] },
+  name: 'longest',
+  version: 1,
+  initial: '',
+  operations: ['write'],
+  samples: [{ op: 'write' }],
   decide: () => ({ change: 'x' }),
   apply: (value: string, change: string) => (change.length > value.length ? change : value),
 });

@@ -19,7 +19,10 @@ import { isKept } from './is-kept.js';
 const set = (value: string): Operation => ({ op: 'set', value });
 const at = (then: Operation): Operation => ({ op: 'at', key: 'k', then });
 const votes = custom<number, number>({
-  ...{ name: 'votes', version: 1, operations: ['vote'], initial: 0 },
+  name: 'votes',
+  version: 1,
+  operations: ['vote'],
+  initial: 0,
   decide: () => ({ change: 1 }),
   apply: (value, change) => value + change,
   conflicts: () => true,
@@ -32,7 +35,10 @@ function outcomes(
   { before, onDelete = 'update-wins' }: { readonly before?: Operation; readonly onDelete?: DeleteRule } = {},
 ): readonly (boolean | null)[] {
   const type = {
-    ...{ name: 'sample', schemaVersion: 1, onDelete, consistency: 'eventual' as const },
+    name: 'sample',
+    schemaVersion: 1,
+    onDelete,
+    consistency: 'eventual' as const,
     fields: new Map([['it', { policy }]]),
   };
   const scenario = new Scenario(type);

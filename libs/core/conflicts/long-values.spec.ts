@@ -7,7 +7,10 @@ import type { Event } from '../events/event.js';
 import { isShortEvent, withoutLongValues } from './long-values.js';
 
 const type: EntityType = {
-  ...{ name: 'page', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+  name: 'page',
+  schemaVersion: 1,
+  onDelete: 'update-wins',
+  consistency: 'eventual',
   fields: new Map([
     ['title', { policy: lastWriterWins() }],
     ['parts', { policy: addWinsMap(lastWriterWins()) }],

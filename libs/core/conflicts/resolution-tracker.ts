@@ -54,7 +54,10 @@ export class ResolutionTracker {
     const groups = isResolved ? this.#resolved : this.#unresolved;
     const key = sides === emptyVector ? field : `${field}\n${low.actor}\n${high.actor}`;
     const group = getOrPut(groups, key, () => ({
-      ...{ field, least: sides, resolvers: emptyVector, conflicts: [] },
+      field,
+      least: sides,
+      resolvers: emptyVector,
+      conflicts: [],
     }));
     group.least = meet(group.least, sides);
     for (const resolver of resolutions.values())

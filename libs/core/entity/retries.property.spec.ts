@@ -63,7 +63,10 @@ function withoutEarlierCopy(events: readonly Event[], copy: Event): readonly Eve
 }
 
 const typeWith = (name: string, policy: AnyPolicy, onDelete: EntityType['onDelete']): EntityType => ({
-  ...{ name: 'law', schemaVersion: 1, onDelete, consistency: 'eventual' },
+  name: 'law',
+  schemaVersion: 1,
+  onDelete,
+  consistency: 'eventual',
   fields: new Map([[name, { policy }]]),
 });
 

@@ -28,7 +28,10 @@ const schemaOf = (description: Json): ValueSchema => ({
 });
 
 const ownPolicy = custom({
-  ...{ name: 'longest', version: 1, operations: ['write'], initial: '' },
+  name: 'longest',
+  version: 1,
+  operations: ['write'],
+  initial: '',
   decide: () => ({ change: '' }),
   apply: (value: string) => value,
 });

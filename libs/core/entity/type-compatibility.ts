@@ -39,7 +39,8 @@ export function describeType(type: EntityType): TypeDescription {
     described.push([
       field,
       {
-        ...{ policy: withoutSchemas(policy.description), fallback: fallback ?? null },
+        policy: withoutSchemas(policy.description),
+        fallback: fallback ?? null,
         ...(declaredIn && { isLearned: true }),
         ...(revision !== undefined && { revision }),
         ...(declared !== undefined && { declared }),
@@ -163,7 +164,8 @@ function storedField({
     ([, declared]) => declared !== null && joinPolicies(policy, declared) === undefined,
   );
   return {
-    ...{ policy, fallback },
+    policy,
+    fallback,
     ...(isLearned === true && { isLearned }),
     ...(revision !== undefined && { revision }),
     ...(disputes.length > 0 && { others: Object.fromEntries(disputes) }),

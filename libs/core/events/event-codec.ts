@@ -129,15 +129,13 @@ function readPlace(json: JsonObject): Event | undefined {
   const unique = `${actor}:${shard}:${seq}`;
   const group = readGroup(json.group);
   return {
-    ...{
-      shard,
-      dot: { actor, seq },
-      prev,
-      kind: 'update',
-      schemaVersion: 0,
-      changes: [],
-      isUnreadable: true,
-    },
+    shard,
+    dot: { actor, seq },
+    prev,
+    kind: 'update',
+    schemaVersion: 0,
+    changes: [],
+    isUnreadable: true,
     entity:
       isType(type) && isText(id, storedIdLengthMax) ? { type, id } : { type: unreadableType, id: unique },
     context: decodeVector(json.context) ?? emptyVector,

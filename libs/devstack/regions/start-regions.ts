@@ -136,7 +136,16 @@ function planServices(
     const launch = async (): Promise<RegionProcess> => {
       const startedAt = performance.now();
       const started = await startRegionProcess({
-        ...{ stack, region, ports, keys, declaration, name, program, readyMillisMax, logFile, environment },
+        stack,
+        region,
+        ports,
+        keys,
+        declaration,
+        name,
+        program,
+        readyMillisMax,
+        logFile,
+        environment,
       });
       onStep(`start region ${name}`, Math.round(performance.now() - startedAt));
       // The link for clients leads to the first process.

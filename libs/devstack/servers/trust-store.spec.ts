@@ -15,7 +15,9 @@ it('lets Java trust each certificate that Node trusts', async (context) => {
     writeFileSync(file, trustStore());
     const args = ['-list', '-rfc', '-keystore', file];
     const listed = execFileSync(join(dirname(java), 'keytool'), args, {
-      ...{ encoding: 'utf8', input: '\n', stdio: ['pipe', 'pipe', 'ignore'] },
+      encoding: 'utf8',
+      input: '\n',
+      stdio: ['pipe', 'pipe', 'ignore'],
     });
     const content = (pem: string): string => pem.replaceAll(/-----[^-]+-----|\s/g, '');
     const found = new Set(listed.match(/-----BEGIN[^-]+-----[^-]+/g)?.map(content));

@@ -34,22 +34,25 @@ export function buildAntiEntropy(
   const staleness = new Staleness(context, { links, cursors });
   cursors.onReading((reading) => staleness.readFromDatabase(reading));
   const heartbeatSender = new HeartbeatSender(context, {
-    ...{ workQueue, cursors, staleness, agreement, clockGuard, owners },
+    workQueue,
+    cursors,
+    staleness,
+    agreement,
+    clockGuard,
+    owners,
   });
   const lostCommits = new LostCommits(context, { proofs });
   const antiEntropy = new AntiEntropy(context, {
-    ...{
-      lostCommits,
-      workQueue,
-      receiver,
-      agreement,
-      heartbeatSender,
-      staleness,
-      clockGuard,
-      missing,
-      peerTracker,
-      owners,
-    },
+    lostCommits,
+    workQueue,
+    receiver,
+    agreement,
+    heartbeatSender,
+    staleness,
+    clockGuard,
+    missing,
+    peerTracker,
+    owners,
   });
   const dependencies = new DependencyWatch(context, { workQueue, cursors, antiEntropy });
   const successions = new Successions(context, { consumer, receiver, peerTracker, dependencies });

@@ -15,8 +15,13 @@ import { HeartbeatSender, renewalsInRecord } from './heartbeat-sender.js';
 
 function heartbeatOf(number: number): Heartbeat {
   return {
-    ...{ region: 'us', actor: 'us~1', process: 'us-1', number },
-    ...{ echoes: [], shards: [], typeHashes: new Map() },
+    region: 'us',
+    actor: 'us~1',
+    process: 'us-1',
+    number,
+    echoes: [],
+    shards: [],
+    typeHashes: new Map(),
   };
 }
 
@@ -111,7 +116,9 @@ describe('a heartbeat', () => {
     const written = { origin: 'us', shard: 0, offset: '0', value: value ?? new Uint8Array(), proof };
     expect(renewalsInRecord(written, context)).toBeGreaterThan(1);
     expect(record.shards[world.shardOf('likes', 'a')]).toEqual({
-      ...{ lastSeq: 0, stored: { 'eu~1': 1 }, applied: { 'eu~1': 1 } },
+      lastSeq: 0,
+      stored: { 'eu~1': 1 },
+      applied: { 'eu~1': 1 },
     });
   });
 });

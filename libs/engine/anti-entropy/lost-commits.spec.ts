@@ -16,7 +16,8 @@ async function started(writes: number): Promise<MemoryWorld> {
 }
 
 const stopped = (dot: string): object => ({
-  ...{ code: 'database_replaced', retryable: true },
+  code: 'database_replaced',
+  retryable: true,
   message: expect.stringContaining(dot) as unknown,
 });
 

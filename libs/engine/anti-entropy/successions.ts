@@ -279,8 +279,12 @@ export class Successions {
     const { actor } = this.context.identity;
     const { removed, successions, lastSeqs } = state.actors;
     return {
-      ...{ kind: 'joined', actor, isAccepted, lastSeqs: [...lastSeqs] },
-      ...{ promised: state.strong.consensus.promised, stored: storedVector(state) },
+      kind: 'joined',
+      actor,
+      isAccepted,
+      lastSeqs: [...lastSeqs],
+      promised: state.strong.consensus.promised,
+      stored: storedVector(state),
       removed: [...removed].map(([one, { actors }]) => [one, actors]),
       successions: [...successions.values()],
     };

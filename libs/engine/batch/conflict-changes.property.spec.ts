@@ -81,7 +81,11 @@ class Region {
     if (!changes) return this.apply(added);
     const { compared, found, withdrawn, resolved } = changes;
     const prepared = {
-      ...{ shard: 0, through, found, withdrawn, resolved },
+      shard: 0,
+      through,
+      found,
+      withdrawn,
+      resolved,
       added: new Set(added.map(({ dot }) => dotKey(dot))),
       compareWith: eventsToCompare(compared, ownActor).map(({ dot }) => whole.get(dotKey(dot))!),
     };

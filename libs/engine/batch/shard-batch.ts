@@ -63,7 +63,10 @@ export class ShardBatch {
     this.entities = new BatchEntities(committed.shard, context, this.counts);
     const storedEvent = (dot: Dot): Event => this.storedEvent(dot);
     this.applier = new EventApplier(context, this.unapplied, {
-      ...{ shard: committed.shard, entities: this.entities, mutations: this.mutations, counts: this.counts },
+      shard: committed.shard,
+      entities: this.entities,
+      mutations: this.mutations,
+      counts: this.counts,
       storedEvent,
       causalVector: () => this.causalVector(),
       committedSeq: (actor) => committed.cursors.get(actor)?.stored ?? 0,
@@ -127,7 +130,13 @@ export class ShardBatch {
     const { context, clock, strong, moves, unapplied } = this;
     const created = createEvents(
       {
-        ...{ shard: this.committed.shard, context, clock, strong, moves, unapplied, mutations },
+        shard: this.committed.shard,
+        context,
+        clock,
+        strong,
+        moves,
+        unapplied,
+        mutations,
         head: this.cursor(context.ownActor),
         entity: (entity, key) => this.entities.rebuilt(entity, key),
       },

@@ -50,20 +50,46 @@ export function buildConsensus(
 ) {
   const memberships = new KnownMemberships(context, { entities });
   const leaders = new LeaderTracker(context, {
-    ...{ workQueue, commitHealth, memberships, owners, processRequests },
+    workQueue,
+    commitHealth,
+    memberships,
+    owners,
+    processRequests,
   });
   const elections = new Elections(context, { workQueue, leaders, requests, memberships, antiEntropy });
   const leaderReturn = new LeaderReturn(context, { workQueue, memberships, leaders, elections, clockGuard });
   const typeMover = new TypeMover(context, { workQueue, leaders, elections, requests });
   const strongCommands = new StrongCommands(context, {
-    ...{ workQueue, leaders, requests, memberships, decider, cursors, entities, checkCommand },
+    workQueue,
+    leaders,
+    requests,
+    memberships,
+    decider,
+    cursors,
+    entities,
+    checkCommand,
   });
   const strongReadRpc = new StrongReadRpc(context, {
-    ...{ workQueue, owners, leaders, strongCommands, requests, processRequests },
+    workQueue,
+    owners,
+    leaders,
+    strongCommands,
+    requests,
+    processRequests,
   });
   const consensusRpc = new ConsensusRpc(context, {
-    ...{ processRequests, workQueue, leaders, elections, strongCommands, strongReadRpc, revocation, owners },
-    ...{ memberships, typeMover, successions, peerTracker },
+    processRequests,
+    workQueue,
+    leaders,
+    elections,
+    strongCommands,
+    strongReadRpc,
+    revocation,
+    owners,
+    memberships,
+    typeMover,
+    successions,
+    peerTracker,
   });
   return {
     leaders,
@@ -74,10 +100,22 @@ export function buildConsensus(
     strongReadRpc,
     consensusRpc,
     joining: new Joining(context, {
-      ...{ workQueue, owners, antiEntropy, successions, requests, memberships, leaders, peerTracker },
+      workQueue,
+      owners,
+      antiEntropy,
+      successions,
+      requests,
+      memberships,
+      leaders,
+      peerTracker,
     }),
     removals: new Removals(context, {
-      ...{ workQueue, antiEntropy, successions, requests, peerTracker, consensusRpc },
+      workQueue,
+      antiEntropy,
+      successions,
+      requests,
+      peerTracker,
+      consensusRpc,
     }),
     membershipAdmin: new MembershipAdmin(context, { memberships, consensusRpc, strongReadRpc, ownCommands }),
     typeAdmin: new TypeAdmin(context, { consensusRpc }),

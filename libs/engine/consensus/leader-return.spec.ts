@@ -13,7 +13,10 @@ const leaderReturnMillis = 8_000;
 
 async function startWorld(preferredLeader?: string): Promise<MemoryWorld> {
   return MemoryWorld.started({
-    ...{ regions, types, shards, timing: new Map(regions.map((region) => [region, { leaderReturnMillis }])) },
+    regions,
+    types,
+    shards,
+    timing: new Map(regions.map((region) => [region, { leaderReturnMillis }])),
     ...(preferredLeader !== undefined && { preferredLeader }),
   });
 }

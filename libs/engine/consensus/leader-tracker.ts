@@ -105,7 +105,9 @@ export class LeaderTracker {
     if (leaderEpoch(strong.consensus, this.ownActor)) this.countAcks(state);
     else if (state.mayVote)
       this.send(regionOf(termStart.leader), {
-        ...{ kind: 'ack', shards: [[state.shard, this.ackOf(state)]], actor: this.ownActor },
+        kind: 'ack',
+        shards: [[state.shard, this.ackOf(state)]],
+        actor: this.ownActor,
       });
     this.applyDecided(state);
     this.context.progress.notify();

@@ -87,10 +87,17 @@ it('an epoch of a new membership is promised as soon as its record is stored, al
   const [first] = firstMembership(['us', 'eu', 'ap']);
   const records = writeMemberships([first, { ...first, number: 2, members: ['ap', 'us'] }]);
   const command = {
-    ...{ entity: membershipEntity, key: entityKey(membershipEntity), operations: [records] },
+    entity: membershipEntity,
+    key: entityKey(membershipEntity),
+    operations: [records],
     kind: 'update' as const,
-    ...{ mutationId: 'members', digest: '', isFirstTry: true, hasObserved: false, bytes: 0 },
-    ...{ sessionVector: emptyVector, needsAcks: false },
+    mutationId: 'members',
+    digest: '',
+    isFirstTry: true,
+    hasObserved: false,
+    bytes: 0,
+    sessionVector: emptyVector,
+    needsAcks: false,
   } as const;
   const sent = sendAsEu(world, 'us', { kind: 'command', shard: 0, command, waitMillis: 1_000 });
   await expect(sent).rejects.toMatchObject({ code: 'deadline_exceeded' });
@@ -135,8 +142,11 @@ describe('a request by which a member region does the work of an operator', () =
     await world.run(world.region('eu').changeStrongMembers(change, { dryRun: false, maxWaitMillis: 20_000 }));
     expect(world.telemetry.get('us')?.audit).toContainEqual(
       expect.objectContaining({
-        ...{ action: 'ChangeMembers', target: { members: 'eu,us' } },
-        ...{ caller: 'eu', role: 'region', outcome: 'done' },
+        action: 'ChangeMembers',
+        target: { members: 'eu,us' },
+        caller: 'eu',
+        role: 'region',
+        outcome: 'done',
       }),
     );
   });

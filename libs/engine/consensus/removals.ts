@@ -82,7 +82,10 @@ export class Removals {
     while (open.size > 0) {
       for (const shard of open) {
         const response = await this.parts.consensusRpc.sendToOwner({
-          ...{ kind: 'remove', shard, region, actors },
+          kind: 'remove',
+          shard,
+          region,
+          actors,
         });
         if (response.kind === 'joined' && response.isAccepted) open.delete(shard);
       }

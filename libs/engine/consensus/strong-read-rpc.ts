@@ -88,8 +88,11 @@ export class StrongReadRpc {
     const { clock, progress } = this.context;
     const found = new Map(reads.map(({ shard }) => [shard, [] as StrongValue[]]));
     const options = {
-      ...{ deadlineMillis, patience: this.newPatience() },
-      ...{ room: new ResponseRoom(Infinity), mayForward: true, mayRelay: true },
+      deadlineMillis,
+      patience: this.newPatience(),
+      room: new ResponseRoom(Infinity),
+      mayForward: true,
+      mayRelay: true,
     };
     const waitForOwner = ({ code }: OperatingError, leftMillis: number): Promise<void> | undefined =>
       code === 'owner_moved' ? progress.next(Math.min(leftMillis, ownerRetryMillis)) : undefined;
@@ -111,8 +114,11 @@ export class StrongReadRpc {
   async serve({ reads, mayForward, waitMillis }: StrongReadRequest, mayRelay: boolean): Promise<Response> {
     const deadlineMillis = this.context.clock.monotonicMillis() + waitMillis;
     const options = {
-      ...{ deadlineMillis, patience: this.newPatience() },
-      ...{ room: new ResponseRoom(responseBytesMax), mayForward, mayRelay },
+      deadlineMillis,
+      patience: this.newPatience(),
+      room: new ResponseRoom(responseBytesMax),
+      mayForward,
+      mayRelay,
     };
     const shards = mayForward
       ? await this.readUntilFound(reads, options)

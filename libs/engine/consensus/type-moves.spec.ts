@@ -32,7 +32,8 @@ const types: EntityTypes = new Map([
 const regions = ['us', 'eu', 'ap'];
 const note = { type: 'note', id: 'n' };
 const hit = (entity = note, more: Partial<Command> = {}): Command => ({
-  ...{ entity, kind: 'update' },
+  entity,
+  kind: 'update',
   operations: [{ field: 'hits', op: 'increment', by: 1 }],
   ...more,
 });

@@ -34,11 +34,23 @@ export function buildEscrow(
 ) {
   const leasedWrites = new LeasedWrites(context, { ackTracker, escrowKnowledge, entities });
   const revocation = new EscrowRevocation(context, {
-    ...{ requests, workQueue, peerTracker, entities, antiEntropy, ownCommands },
+    requests,
+    workQueue,
+    peerTracker,
+    entities,
+    antiEntropy,
+    ownCommands,
   });
   const transfers = new EscrowTransfers(context, {
-    ...{ cache, workQueue, entities, stable, antiEntropy, escrowKnowledge, peerTracker },
-    ...{ revocation, ownCommands },
+    cache,
+    workQueue,
+    entities,
+    stable,
+    antiEntropy,
+    escrowKnowledge,
+    peerTracker,
+    revocation,
+    ownCommands,
   });
   return {
     leasedWrites,

@@ -40,7 +40,9 @@ function asking(
   const { mutationId, ...rest } = operation;
   return world.region(region).submit(
     {
-      ...{ entity, kind: 'update', operations: [{ field: 'units', ...rest }] },
+      entity,
+      kind: 'update',
+      operations: [{ field: 'units', ...rest }],
       ...(mutationId !== undefined && { mutationId }),
     },
     { maxWaitMillis },
@@ -310,7 +312,8 @@ describe('escrow of a bounded counter', () => {
 
   it('cannot be spent while an event of the entity is quarantined', async () => {
     const world = await MemoryWorld.started({
-      ...{ regions: ['eu', 'us'], types },
+      regions: ['eu', 'us'],
+      types,
       skewMillis: new Map([['eu', 3_600_000]]),
     });
     await change(world, 'us', { op: 'increment', by: 5 });
@@ -366,7 +369,8 @@ describe('reservations', () => {
     const process = world.region('eu');
     const confirmed = process.submit(
       {
-        ...{ entity, kind: 'update' },
+        entity,
+        kind: 'update',
         operations: [
           { field: 'units', op: 'increment', by: 1 },
           { field: 'units', op: 'confirm', reservation: id(made) },

@@ -273,7 +273,9 @@ export class EscrowTransfers {
   async grant({ entity, field, side, to, need, want, mutationId }: EscrowRequest): Promise<EscrowResponse> {
     this.context.protocolVersions.checkCompatible(regionOf(to));
     const command: Command = {
-      ...{ entity, kind: 'update', mutationId },
+      entity,
+      kind: 'update',
+      mutationId,
       operations: [{ field, op: 'grant', to, of: side, need, want }],
     };
     try {
@@ -397,7 +399,11 @@ export class EscrowTransfers {
     const { identity, random, clock, peers, telemetry } = this.context;
     const { entity, field, side, shard } = shortage.wanted;
     const request = shortage.unanswered.get(region) ?? {
-      ...{ entity, field, side, to: identity.actor, ...amounts },
+      entity,
+      field,
+      side,
+      to: identity.actor,
+      ...amounts,
       mutationId: random.mutationId(region, clock.wallMillis()),
     };
     shortage.unanswered.set(region, request);

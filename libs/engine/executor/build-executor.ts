@@ -48,12 +48,24 @@ export function buildExecutor(
   listener: ShardListener,
 ) {
   const loader = new BatchLoader(context, {
-    ...{ cache, bufferedEvents, checkpoints, clockGuard, horizon, knowledge },
+    cache,
+    bufferedEvents,
+    checkpoints,
+    clockGuard,
+    horizon,
+    knowledge,
   });
   const { causal } = knowledge;
   return {
     executor: new Executor(context, {
-      ...{ loader, cache, bufferedEvents, checkpoints, causal, links, workQueue, listener },
+      loader,
+      cache,
+      bufferedEvents,
+      checkpoints,
+      causal,
+      links,
+      workQueue,
+      listener,
       health: commitHealth,
     }),
     ownership: new Ownership(context, { workQueue, owners, horizon, listener }),

@@ -25,7 +25,8 @@ describe('a region whose database stores nothing', () => {
     expect(counts.get('commits_failed_total')).toBeGreaterThan(0);
     expect(lines).toEqual([
       {
-        ...{ level: 'error', message: 'the database does not store writes' },
+        level: 'error',
+        message: 'the database does not store writes',
         details: { reason: 'No space left on device [53100]' },
       },
     ]);
@@ -38,7 +39,8 @@ describe('a region whose database stores nothing', () => {
     await expect(like(world, 'eu', 6_000)).rejects.toMatchObject({ code: 'deadline_exceeded' });
     const began = world.clock.monotonicMillis();
     await expect(like(world, 'eu', 6_000)).rejects.toMatchObject({
-      ...{ code: 'unavailable', retryable: true },
+      code: 'unavailable',
+      retryable: true,
       message: expect.stringContaining('No space left on device') as unknown,
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(100);
@@ -103,7 +105,8 @@ describe('a region whose database stores nothing', () => {
       world.run(
         world.region(region).submit(
           {
-            ...{ entity: { type: 'payment', id: '1' }, kind: 'update' },
+            entity: { type: 'payment', id: '1' },
+            kind: 'update',
             operations: [{ field: 'state', op: 'set', value }],
           },
           { maxWaitMillis: 20_000 },

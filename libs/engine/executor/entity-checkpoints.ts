@@ -259,8 +259,14 @@ export class EntityCheckpoints {
     const shorten = (events: readonly Event[]): readonly Event[] =>
       events.map((event) => withoutLongValues(type, event, { digest: (text) => hashing.sha256OfText(text) }));
     const steps = findConflictsAgain({
-      ...{ type, entity, shard, hashing, nowMillis: clock.wallMillis() },
-      ...{ added: shorten(pending), copies: current.copies, stable: this.parts.stable(shard) },
+      type,
+      entity,
+      shard,
+      hashing,
+      nowMillis: clock.wallMillis(),
+      added: shorten(pending),
+      copies: current.copies,
+      stable: this.parts.stable(shard),
     });
     const pages = (above: VersionVector): AsyncIterable<readonly Event[]> => this.pages(shard, entity, above);
     const history = new EntityHistory(current.seen, { pages, shorten });

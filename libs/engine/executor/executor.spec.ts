@@ -192,7 +192,10 @@ describe('a bug in a merge policy', () => {
     apply: (state, stamped) => (isBroken ? fails() : plain.apply(state, stamped)),
   };
   const likes: EntityType = {
-    ...{ name: 'likes', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+    name: 'likes',
+    schemaVersion: 1,
+    onDelete: 'update-wins',
+    consistency: 'eventual',
     fields: new Map([['count', { policy }]]),
   };
   const started = (): Promise<MemoryWorld> =>

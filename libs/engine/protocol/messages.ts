@@ -107,8 +107,12 @@ const shardRequest = {
    * leader's region.
    */
   move: {
-    ...{ shard, type: entityFields.type, to: consistency },
-    ...{ phase: count(), isAbort: flag, mayForward: flag },
+    shard,
+    type: entityFields.type,
+    to: consistency,
+    phase: count(),
+    isAbort: flag,
+    mayForward: flag,
   },
   /** Asks for the response `mode`. */
   mode: { shard, type: entityFields.type },
@@ -211,7 +215,12 @@ const response = variants({
    * included.
    */
   joined: {
-    ...{ actor, isAccepted: flag, promised: epoch, stored: vector, removed, lastSeqs },
+    actor,
+    isAccepted: flag,
+    promised: epoch,
+    stored: vector,
+    removed,
+    lastSeqs,
     successions: list(succession, regionsMax),
   },
   /**

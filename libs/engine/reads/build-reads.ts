@@ -34,14 +34,28 @@ export function buildReads(
   const allCursors = () => cursors.all('stored');
   const lastSeqsOf = (shard: number) => (workQueue.stateOf(shard) ?? owners.ownerOf(shard))?.actors.lastSeqs;
   const sessions = new Sessions({
-    ...{ region, shards, auth: tokenAuth, hashing, limits, stable, allCursors, lastSeqsOf },
+    region,
+    shards,
+    auth: tokenAuth,
+    hashing,
+    limits,
+    stable,
+    allCursors,
+    lastSeqsOf,
   });
   const fresh = new FreshReads(context, { cursors, staleness, antiEntropy, owners });
   const strongReads = new StrongReads({ strongReadRpc, sessions });
   return {
     sessions,
     reader: new Reader(context, {
-      ...{ cache, entities, workQueue, cursors, sessions, staleness, fresh, strongReads },
+      cache,
+      entities,
+      workQueue,
+      cursors,
+      sessions,
+      staleness,
+      fresh,
+      strongReads,
     }),
     eventHistory: new EventHistory(context, { entities, workQueue, stable }),
   };

@@ -5,7 +5,10 @@ import { appliedOtherwise, likes, MemoryWorld } from '@atoll/simulation/memory-w
 import type { Command } from '../ports/service.js';
 
 const account: EntityType = {
-  ...{ name: 'account', schemaVersion: 1, onDelete: 'update-wins', consistency: 'strong' },
+  name: 'account',
+  schemaVersion: 1,
+  onDelete: 'update-wins',
+  consistency: 'strong',
   partitionBy: { idBefore: ':' },
   fields: new Map([['balance', { policy: counter() }]]),
 };
@@ -21,7 +24,9 @@ function transfer(from: number, to: number): Command {
 it('shows an atomic change completely or not at all while Postgres has it and the memory of the process does not', async () => {
   let lagMillis = 0;
   const world: MemoryWorld = await MemoryWorld.started({
-    ...{ regions: ['us'], shards: 1, types: new Map([['account', account]]) },
+    regions: ['us'],
+    shards: 1,
+    types: new Map([['account', account]]),
     observe: (_region, ports) => {
       const commit = ports.log.commit.bind(ports.log);
       ports.log.commit = async (...args) => {

@@ -70,7 +70,9 @@ export class EventHistory {
     // A discarded event has no mutation record, because the command may have been executed again.
     const discardedRows = await this.discardedBy(caller ?? first?.caller, mutationId);
     const discarded = discardedRows.map(({ dot, shard }) => ({
-      ...{ dot: formatDot(dot, shard), region: regionOf(dot.actor), state: 'discarded' as const },
+      dot: formatDot(dot, shard),
+      region: regionOf(dot.actor),
+      state: 'discarded' as const,
     }));
     if (!first) {
       const [lost] = discardedRows;
@@ -96,7 +98,10 @@ export class EventHistory {
     const state = canonical?.state ?? 'stored';
     const note = (await this.storedEvent(first.dot, first.shard))?.note;
     return {
-      ...{ mutationId, state, copies: [...copies, ...discarded], entity: first.entity },
+      mutationId,
+      state,
+      copies: [...copies, ...discarded],
+      entity: first.entity,
       ...(note !== undefined && { note }),
     };
   }

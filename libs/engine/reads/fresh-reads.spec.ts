@@ -68,7 +68,8 @@ function behindItsDatabase(
   cursors.onReading((reading) => staleness.readFromDatabase(reading));
   let ownershipChecks = 0;
   const fresh = new FreshReads(context, {
-    ...{ cursors, staleness },
+    cursors,
+    staleness,
     antiEntropy: { receiveCursors: () => undefined },
     owners: {
       refresh: () => {
@@ -125,7 +126,10 @@ describe('a read whose database does not respond', () => {
     };
     const levels = new LevelReads(region.context, {
       ...region,
-      ...{ strongReads: undefined as never, readCovered: unused, resultOf: unused, hasUnapplied: unused },
+      strongReads: undefined as never,
+      readCovered: unused,
+      resultOf: unused,
+      hasUnapplied: unused,
     });
     const request = { shard: 0, level, deadlineMillis: waitMillis } as ReadRequest;
     const reading = levels.read([request], level).catch((error: unknown) => error);

@@ -48,7 +48,11 @@ export class StrongReads {
       assert(strongValue !== undefined, 'each entity has a value');
       limit?.add(strongValue.value);
       return {
-        ...{ entity, after, openConflicts: [], quarantined: false, stalenessMillis: 0 },
+        entity,
+        after,
+        openConflicts: [],
+        quarantined: false,
+        stalenessMillis: 0,
         ...strongValue,
         get session() {
           return issueToken();

@@ -53,7 +53,14 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig)
   const { shards } = context.identity;
   const rules = { types: context.types, shards, leasedWrites: escrow.leasedWrites };
   const consensus = buildConsensus(context, {
-    ...{ owned, memory, replication, antiEntropy, escrow, requests, processRequests, ownCommands },
+    owned,
+    memory,
+    replication,
+    antiEntropy,
+    escrow,
+    requests,
+    processRequests,
+    ownCommands,
     checkCommand: (command, shard) => validateForwarded(command, shard, rules),
   });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
@@ -71,27 +78,37 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig)
   const { missing, publisher } = replication;
   const { leaders, joining, typeMover } = consensus;
   const status = new StatusReader(context, {
-    ...{ workQueue, receiver, publisher, agreement, cursors, leaders, clockGuard: owned.clockGuard },
-    ...{ antiEntropy: antiEntropy.antiEntropy, admission: writes.admission },
+    workQueue,
+    receiver,
+    publisher,
+    agreement,
+    cursors,
+    leaders,
+    clockGuard: owned.clockGuard,
+    antiEntropy: antiEntropy.antiEntropy,
+    admission: writes.admission,
   });
 
   // Commits what the components above have queued, and notifies them through `ShardLifecycle`.
   const lifecycle = new ShardLifecycle(context, {
-    ...{
-      workQueue,
-      cache,
-      bufferedEvents,
-      checkpoints,
-      outdatedEntities: owned.outdatedEntities,
-      receiver,
-      consumer: replication.consumer,
-      publisher,
-      missing,
-      peerTracker,
-      staleness,
-    },
-    ...{ dependencies, leaders, joining, typeMover, followedEvents },
-    ...{ expiry: escrow.expiry, transfers: escrow.transfers },
+    workQueue,
+    cache,
+    bufferedEvents,
+    checkpoints,
+    outdatedEntities: owned.outdatedEntities,
+    receiver,
+    consumer: replication.consumer,
+    publisher,
+    missing,
+    peerTracker,
+    staleness,
+    dependencies,
+    leaders,
+    joining,
+    typeMover,
+    followedEvents,
+    expiry: escrow.expiry,
+    transfers: escrow.transfers,
   });
   const knowledge = {
     hasPolicyMismatch: (event: Event) => agreement.isEventRefused(event),
@@ -116,17 +133,18 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig)
   context.knownTypes.onReplaced((change) => execution.ownership.whileNoneOwned(change));
 
   return {
-    ...{ context, checkpoints, followedEvents, status },
-    ...{
-      ...owned,
-      ...replication,
-      ...antiEntropy,
-      ...escrow,
-      ...consensus,
-      ...reads,
-      ...writes,
-      ...execution,
-    },
+    context,
+    checkpoints,
+    followedEvents,
+    status,
+    ...owned,
+    ...replication,
+    ...antiEntropy,
+    ...escrow,
+    ...consensus,
+    ...reads,
+    ...writes,
+    ...execution,
   };
 }
 

@@ -49,14 +49,23 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     startMillis: 0,
     answers,
     state: {
-      ...{ actor: identity.actor, isConfirmed: true, isServerChecked: true, serverStart: 'now' },
-      ...{ renewals: 0, loss: undefined, ...given },
+      actor: identity.actor,
+      isConfirmed: true,
+      isServerChecked: true,
+      serverStart: 'now',
+      renewals: 0,
+      loss: undefined,
+      ...given,
     } as DatabaseState,
   };
   const change = (next: Partial<DatabaseState>): void => void (world.state = { ...world.state, ...next });
   const row: RegionCursorRow = { actor: identity.actor, stored: 0, hash: '', applied: 0, causal: 0 };
   const guard = new DatabaseGuard({
-    ...{ identity, clock, ...signing(), telemetry: new MemoryTelemetry(), regions: Object.keys(answers) },
+    identity,
+    clock,
+    ...signing(),
+    telemetry: new MemoryTelemetry(),
+    regions: Object.keys(answers),
     database: {
       read: async () => world.state,
       confirm: async (_start, isConfirmed) =>
@@ -234,7 +243,10 @@ it('after a start of the database server: stops when another region has a later 
 
 it('after a start of the database server: compares each shard once, whatever another region lists', async () => {
   const streams = Array.from({ length: 1_000 }, (_, index) => ({
-    ...{ shard: index % 100, actor: identity.actor, seq: 1 + index, hash: 'h' },
+    shard: index % 100,
+    actor: identity.actor,
+    seq: 1 + index,
+    hash: 'h',
   }));
   const { guard, clock, world } = guarded({ us: { streams } }, restartedServer);
   await guard.start();

@@ -231,12 +231,12 @@ export class DatabaseGuard {
   private newCheck(state: DatabaseState): Check {
     const { clock, regions } = this.parts;
     return {
-      ...{
-        serverStart: state.serverStart,
-        isFirst: hasNeverServed(state),
-        beganMillis: clock.monotonicMillis(),
-      },
-      ...{ silent: new Set(regions), isKafkaRead: false, renewals: 0 },
+      serverStart: state.serverStart,
+      isFirst: hasNeverServed(state),
+      beganMillis: clock.monotonicMillis(),
+      silent: new Set(regions),
+      isKafkaRead: false,
+      renewals: 0,
     };
   }
 

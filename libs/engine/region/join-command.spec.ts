@@ -22,15 +22,22 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
     reason: stopped as OperatingError | undefined,
     replaces: undefined as readonly string[] | undefined,
     state: {
-      ...{ actor: identity.actor, isConfirmed: true, isServerChecked: true, serverStart: 'now' },
-      ...{ renewals: 7, loss: 'it was restored' },
+      actor: identity.actor,
+      isConfirmed: true,
+      isServerChecked: true,
+      serverStart: 'now',
+      renewals: 7,
+      loss: 'it was restored',
     } as DatabaseState,
   };
   const rows = Object.entries(stored).map(([actor, seq]) => {
     return { actor, stored: seq, hash: 'h', applied: seq, causal: seq };
   });
   const command = new JoinCommand({
-    ...{ identity, clock, ...signing(), regions: Object.keys(answers) },
+    identity,
+    clock,
+    ...signing(),
+    regions: Object.keys(answers),
     database: {
       read: async () => world.state,
       replaceActor: async (replaces) => ((world.replaces = replaces), true),

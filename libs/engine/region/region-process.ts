@@ -324,7 +324,11 @@ export class RegionProcess implements RegionService {
     } = command;
     return this.submit(
       {
-        ...{ ...command, ...(observed && { observed }), entity, kind: 'update', resolves: [id] },
+        ...command,
+        ...(observed && { observed }),
+        entity,
+        kind: 'update',
+        resolves: [id],
         conflict: { field, low, high, places: [...resolutions.keys()] },
       },
       options,

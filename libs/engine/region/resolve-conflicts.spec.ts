@@ -188,7 +188,10 @@ it('an entity that was deleted here and edited there names the conflict, which s
     const [conflict] = await doc.conflicts(region, true);
     expect(read.openConflicts).toEqual([conflict?.id]);
     expect(await doc.world.run(doc.world.region(region).removedValue(conflict!))).toEqual({
-      ...{ title: 'Plan', slot: null, tags: ['x'], lines: {} },
+      title: 'Plan',
+      slot: null,
+      tags: ['x'],
+      lines: {},
     });
   }
   const [conflict] = await doc.conflicts('ap', true);

@@ -23,8 +23,11 @@ const wait = { maxWaitMillis: 2_000 };
 const name = (value: string): FieldOperation => ({ field: 'name', op: 'set', value });
 const tag = (op: 'add' | 'remove'): FieldOperation => ({ field: 'tags', op, element: 'red' });
 const splice = (remove: number, insert: string): FieldOperation => ({
-  ...{ field: 'body', op: 'splice', index: 0 },
-  ...{ delete: remove, insert },
+  field: 'body',
+  op: 'splice',
+  index: 0,
+  delete: remove,
+  insert,
 });
 
 it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation | 'retry')[]]>([

@@ -23,7 +23,10 @@ import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 type Fields = Readonly<Record<string, AnyPolicy>>;
 
 const typeOf = (name: string, fields: Fields, more: Partial<EntityType> = {}): EntityType => ({
-  ...{ name, schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+  name,
+  schemaVersion: 1,
+  onDelete: 'update-wins',
+  consistency: 'eventual',
   ...more,
   fields: new Map(Object.entries(fields).map(([field, policy]) => [field, { policy }])),
 });
@@ -40,7 +43,10 @@ const newFields = {
 const old = release(typeOf('note', oldFields));
 const next = release(typeOf('note', newFields, { schemaVersion: 2 }), typeOf('likes', { count: counter() }));
 const longest = custom({
-  ...{ name: 'longest', version: 1, operations: ['write'], initial: '' },
+  name: 'longest',
+  version: 1,
+  operations: ['write'],
+  initial: '',
   decide: () => ({ change: 'x' }),
   apply: (value: string, change: string) => (change.length > value.length ? change : value),
 });
@@ -474,7 +480,9 @@ describe('a field whose policy was replaced', () => {
     world = await MemoryWorld.started({ regions, shards: 2, releases, limits });
     const writeTwice = async (title: string): Promise<void> => {
       const command: Command = {
-        ...{ entity: note, kind: 'update', operations: [set('title', title)] },
+        entity: note,
+        kind: 'update',
+        operations: [set('title', title)],
         mutationId: world.newMutationId('us'),
       };
       world.links.isolate('us', regions);

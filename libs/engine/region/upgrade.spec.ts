@@ -9,7 +9,10 @@ import { decodeResponse, encodeRequest } from '../protocol/messages.js';
 const regions = ['us', 'eu', 'ap'];
 const wait = { maxWaitMillis: 5_000 };
 const seats: EntityType = {
-  ...{ name: 'seats', schemaVersion: 1, onDelete: 'update-wins', consistency: 'strong' },
+  name: 'seats',
+  schemaVersion: 1,
+  onDelete: 'update-wins',
+  consistency: 'strong',
   fields: new Map([['count', { policy: counter() }]]),
 };
 

@@ -254,7 +254,10 @@ function learnedFrom(region: string, { fields, ...type }: TypeDescription): Type
     return [
       name,
       {
-        ...{ policy, fallback, isLearned: true, others: { [region]: declared } },
+        policy,
+        fallback,
+        isLearned: true,
+        others: { [region]: declared },
         ...(revision !== undefined && { revision }),
       },
     ];

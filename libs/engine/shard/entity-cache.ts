@@ -154,7 +154,12 @@ export class EntityCache {
     const bytes = text.length + tailBytes + overheadBytes / 2 + count * overheadBytes;
     const events = tail.length === 0 ? { tail: noEvents } : { tail, tailAbove, tailBytes };
     this.encoded.set(key, {
-      ...{ entity, shard, text, ...events, bytes, used: false },
+      entity,
+      shard,
+      text,
+      ...events,
+      bytes,
+      used: false,
       ...(conflicts && { conflicts }),
     });
   }

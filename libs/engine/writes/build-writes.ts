@@ -40,7 +40,15 @@ export function buildWrites(
     processRequests,
   });
   const commandHandler = new CommandHandler(context, {
-    ...{ admission, horizon, workQueue, cursors, sessions, stable, transfers, leasedWrites, ackTracker },
+    admission,
+    horizon,
+    workQueue,
+    cursors,
+    sessions,
+    stable,
+    transfers,
+    leasedWrites,
+    ackTracker,
     router: commandRouter,
   });
   return { admission, commandRouter, commandHandler };

@@ -271,9 +271,16 @@ function reportOf(
     ...checks.filter(({ passed }) => !passed).map(describeFailure),
   ];
   return {
-    ...{ name, startedAt, passed: failures.length === 0, failures, checks },
+    name,
+    startedAt,
+    passed: failures.length === 0,
+    failures,
+    checks,
     total: { ...total, acknowledgedWrites: load.writes.length },
-    ...{ operations, steps, errors: countErrors(load), end: typeof end === 'string' ? null : end },
+    operations,
+    steps,
+    errors: countErrors(load),
+    end: typeof end === 'string' ? null : end,
     timeline: timelineOf(monitor.regions, { samples: load.samples, lags: monitor.lags }, period),
   };
 }

@@ -54,7 +54,8 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
   for (const region of regions) void watch(region);
   return {
     regions: regions.map(({ region }) => region),
-    ...{ lags, detections },
+    lags,
+    detections,
     stop() {
       isRunning = false;
     },

@@ -5,7 +5,11 @@ import { findNonLinearizable, type Observation } from './linearizability.js';
 const request =
   (isWrite: boolean) =>
   (seen: Readonly<Record<string, number>>, sentMillis: number, endMillis: number): Observation => ({
-    ...{ operation: 'requests', entity: 'payment/1', isWrite, sentMillis, endMillis },
+    operation: 'requests',
+    entity: 'payment/1',
+    isWrite,
+    sentMillis,
+    endMillis,
     version: encodeVersion(new Map(Object.entries(seen).map(([region, seq]) => [`${region}~1`, seq]))),
   });
 const write = request(true);

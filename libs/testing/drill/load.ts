@@ -106,8 +106,12 @@ export class Load<D> {
       }
       for (const one of results)
         this.observations.push({
-          ...{ operation, entity: `${one.type}/${one.id}`, version: one.version, isWrite: isWrite(one) },
-          ...{ sentMillis, endMillis: sample.endMillis },
+          operation,
+          entity: `${one.type}/${one.id}`,
+          version: one.version,
+          isWrite: isWrite(one),
+          sentMillis,
+          endMillis: sample.endMillis,
         });
       this.samples.push({ ...sample, ...(isStale && { isStale }) });
     } catch (error) {

@@ -28,8 +28,12 @@ describe('the numbers of a drill', () => {
   it('contain the longest time in which requests were due in one region and none succeeded', () => {
     const measured = measure(samples, { fromMillis: 0, untilMillis: 3000 });
     expect(measured).toEqual({
-      ...{ requests: 47, failedRequests: 1, p50Millis: 10 },
-      ...{ p99Millis: 1310, longestPauseMillis: 1410, staleReads: 0 },
+      requests: 47,
+      failedRequests: 1,
+      p50Millis: 10,
+      p99Millis: 1310,
+      longestPauseMillis: 1410,
+      staleReads: 0,
     });
     // The time between two requests is no pause.
     expect(measure(samples, { fromMillis: 2500, untilMillis: 3000 }).longestPauseMillis).toBe(10);
@@ -102,8 +106,13 @@ function regionWith(region: string, states: Readonly<Record<string, string>>): R
 }
 
 const writtenInUs = (mutationId: string): Written => ({
-  ...{ type: 'cart', id: '1', version: '', mutationId },
-  ...{ changed: true, replayed: false, region: 'us' },
+  type: 'cart',
+  id: '1',
+  version: '',
+  mutationId,
+  changed: true,
+  replayed: false,
+  region: 'us',
 });
 
 it('an acknowledged write is at risk if no other region has it, also while another one is down', async () => {
@@ -117,7 +126,8 @@ it('an acknowledged write is at risk if no other region has it, also while anoth
 
 it('a read is stale if it lacks a write that was acknowledged before it was sent', () => {
   const cart = (...seen: readonly (readonly [string, number])[]) => ({
-    ...{ type: 'cart', id: '1' },
+    type: 'cart',
+    id: '1',
     version: encodeVersion(new Map(seen)),
   });
   const versions = new AcknowledgedVersions();
@@ -140,23 +150,30 @@ it('an acknowledged write is lost if a region does not know it, or has discarded
 
 describe('the page of a report', () => {
   const total = {
-    ...{ requests: 1, failedRequests: 0, staleReads: 0 },
-    ...{ p50Millis: 1, p99Millis: 1, longestPauseMillis: 1 },
+    requests: 1,
+    failedRequests: 0,
+    staleReads: 0,
+    p50Millis: 1,
+    p99Millis: 1,
+    longestPauseMillis: 1,
   };
   const report: DrillReport = {
-    ...{
-      name: '<b>eu</b> dies',
-      startedAt: '2026-01-01T00:00:00.000Z',
-      passed: true,
-      failures: [],
-      checks: [],
-    },
+    name: '<b>eu</b> dies',
+    startedAt: '2026-01-01T00:00:00.000Z',
+    passed: true,
+    failures: [],
+    checks: [],
     total: { ...total, acknowledgedWrites: 1 },
     operations: {},
     steps: [
       {
-        ...{ name: 'eu "dies"', atMillis: 1000, tookMillis: 5, ...total },
-        ...{ detected: null, operations: {}, writesAtRisk: [] },
+        name: 'eu "dies"',
+        atMillis: 1000,
+        tookMillis: 5,
+        ...total,
+        detected: null,
+        operations: {},
+        writesAtRisk: [],
       },
     ],
     errors: {},
@@ -173,15 +190,20 @@ describe('the page of a report', () => {
 
   it('has every number that can be expected, of all requests and of each operation', () => {
     const numbers = (from: number) => ({
-      ...{ requests: 1, p50Millis: 1, longestPauseMillis: from, p99Millis: from + 1 },
-      ...{ failedRequests: from + 2, staleReads: from + 3 },
+      requests: 1,
+      p50Millis: 1,
+      longestPauseMillis: from,
+      p99Millis: from + 1,
+      failedRequests: from + 2,
+      staleReads: from + 3,
     });
     const page = renderReport({
       ...report,
       total: { ...numbers(110), acknowledgedWrites: 1 },
       operations: { writes: numbers(120), reads: numbers(130) },
       steps: report.steps.map((step) => ({
-        ...{ ...step, ...numbers(140) },
+        ...step,
+        ...numbers(140),
         operations: { writes: numbers(150), reads: numbers(160) },
       })),
     });

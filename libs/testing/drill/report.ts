@@ -137,7 +137,10 @@ export function compare(
     const check = (expectedAtMost: number, values: Values | undefined, operation?: string): Check => {
       const value = values?.[name] ?? null;
       return {
-        ...{ name, expectedAtMost, measured: value, passed: value !== null && value <= expectedAtMost },
+        name,
+        expectedAtMost,
+        measured: value,
+        passed: value !== null && value <= expectedAtMost,
         ...(operation !== undefined && { operation }),
       };
     };

@@ -153,10 +153,16 @@ describe('the Porcupine format', () => {
     history.add({ kind: 'increment', input: 2, output: null }, { process: 1, field: 'n' });
     const document = JSON.parse(toPorcupine(history.operations).text) as unknown;
     const call = (ClientId: number, Id: number, op: string, input: unknown) => ({
-      ...{ ClientId, Kind: false, Id, Value: { op, input } },
+      ClientId,
+      Kind: false,
+      Id,
+      Value: { op, input },
     });
     const back = (ClientId: number, Id: number, output: unknown, unknown = false) => ({
-      ...{ ClientId, Kind: true, Id, Value: { output, unknown } },
+      ClientId,
+      Kind: true,
+      Id,
+      Value: { output, unknown },
     });
     expect(document).toEqual([
       {

@@ -5,8 +5,14 @@ import { openRecorder } from '../history/history-recorder.js';
 import { finalValues, recordFinalValues } from './evidence.js';
 
 const shown = (value: ListedEntity['value']): ListedEntity => ({
-  ...{ type: 'x', id: '1', value, version: 'v', seen: { 'us~1': 2 } },
-  ...{ conflicts: [], quarantined: false, stalenessMs: 0 },
+  type: 'x',
+  id: '1',
+  value,
+  version: 'v',
+  seen: { 'us~1': 2 },
+  conflicts: [],
+  quarantined: false,
+  stalenessMs: 0,
 });
 
 describe('final values', () => {

@@ -106,7 +106,10 @@ export async function readConflicts(client: RegionClient): Promise<readonly Conf
 export function loggedEvents(region: string, histories: readonly LoggedHistory[]): readonly LoggedEvent[] {
   return histories.flatMap(({ entries }) =>
     effective(entries).map(({ dot, mutationId, state }) => ({
-      ...{ region, dot, mutationId, duplicate: state === 'duplicate' },
+      region,
+      dot,
+      mutationId,
+      duplicate: state === 'duplicate',
     })),
   );
 }
@@ -121,7 +124,14 @@ export function historyEvents({ entity, entries }: LoggedHistory): readonly Hist
     const [actor = '', , seq = ''] = entry.dot.split(':');
     const { dot, kind, changes, context, observed, mutationId } = entry;
     return {
-      ...{ ...entity, actor, seq: Number(seq), dot, kind, changes, context, mutationId },
+      ...entity,
+      actor,
+      seq: Number(seq),
+      dot,
+      kind,
+      changes,
+      context,
+      mutationId,
       ...(observed === null ? {} : { observed }),
     };
   });

@@ -191,8 +191,13 @@ async function race(
   const [first, second] = await Promise.all([attempt(near), attempt(far)]);
   const end = first.kind === 'ok' ? first : second;
   recordWrite(workload, {
-    ...{ process, sessionName: null, region: near, parts: [partOf(entity, operation)] },
-    ...{ mutationId, invoked, end },
+    process,
+    sessionName: null,
+    region: near,
+    parts: [partOf(entity, operation)],
+    mutationId,
+    invoked,
+    end,
   });
   counts.retried.raced += 1;
   if (first.kind === 'ok' && second.kind === 'ok' && first.write.dot === second.write.dot)

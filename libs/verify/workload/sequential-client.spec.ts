@@ -36,8 +36,14 @@ async function stage(
 
 const refused = (code: string, retryable = false): RequestRefused =>
   new RequestRefused({
-    ...{ status: 400, code, title: '', detail: '', retryable },
-    ...{ requestId: '1', region: 'us', errors: [] },
+    status: 400,
+    code,
+    title: '',
+    detail: '',
+    retryable,
+    requestId: '1',
+    region: 'us',
+    errors: [],
   });
 
 const text = { field: 'text', take: (value: Json) => (value as { text: Json } | null)?.text ?? null };
@@ -168,11 +174,19 @@ describe('a sequential client', () => {
     });
     expect(recorder.operations).toMatchObject([
       {
-        ...{ kind: 'txn', type: 'duo', id: 'l', field: null, dot: 'us~1:0:4', seen, outcome: 'ok' },
+        kind: 'txn',
+        type: 'duo',
+        id: 'l',
+        field: null,
+        dot: 'us~1:0:4',
+        seen,
+        outcome: 'ok',
         parts: [part('write', 'l', { input: 'a-l' }), part('write', 'r', { input: 'a-r' })],
       },
       {
-        ...{ kind: 'txn', outcome: 'ok', consistency: 'strong' },
+        kind: 'txn',
+        outcome: 'ok',
+        consistency: 'strong',
         parts: [part('read', 'l', { output: 'a-l' }), part('read', 'r', { output: 'a-r' })],
       },
       { kind: 'txn', outcome: 'fail', error: 'no_majority', parts: [{ output: null }, { output: null }] },

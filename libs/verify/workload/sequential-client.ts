@@ -186,7 +186,9 @@ class RecordingClient implements SequentialClient {
       const parts = wanted.map(({ field }): Part => readPart(entity, field, null));
       const line = this.workload.recorder.operation({
         ...this.#readLine(region, entity, parts, invoked),
-        ...{ outcome: 'fail', error: errorCode(error), completed: this.workload.recorder.nanoseconds() },
+        outcome: 'fail',
+        error: errorCode(error),
+        completed: this.workload.recorder.nanoseconds(),
       });
       return { line, answer: undefined };
     }
@@ -239,8 +241,11 @@ class RecordingClient implements SequentialClient {
     const parts = wanted.map(({ field, take }) => readPart(entity, field, take(answer.value)));
     const line = this.workload.recorder.operation({
       ...this.#readLine(answer.region || options.region, entity, parts, invoked),
-      ...{ outcome: 'ok', completed: this.workload.recorder.nanoseconds() },
-      ...{ stalenessMillis: answer.stalenessMs, seen: answer.seen, ...epochOf(answer) },
+      outcome: 'ok',
+      completed: this.workload.recorder.nanoseconds(),
+      stalenessMillis: answer.stalenessMs,
+      seen: answer.seen,
+      ...epochOf(answer),
     });
     return { line, answer };
   }
@@ -250,11 +255,20 @@ class RecordingClient implements SequentialClient {
     if (first === undefined) throw new Error('a read needs at least one field');
     const single = parts.length === 1;
     return {
-      ...{ process: this.#process, session: this.#sessionName, region, ...entity, invoked, input: null },
-      ...{ kind: single ? ('read' as const) : ('txn' as const), field: single ? first.field : null },
-      ...{ output: single ? first.output : null, ...(single ? {} : { parts }) },
-      ...{ consistency: this.#consistency, maxWaitMillis: this.options.maxWaitMillis ?? null },
-      ...{ mutationId: null, dot: null },
+      process: this.#process,
+      session: this.#sessionName,
+      region,
+      ...entity,
+      invoked,
+      input: null,
+      kind: single ? ('read' as const) : ('txn' as const),
+      field: single ? first.field : null,
+      output: single ? first.output : null,
+      ...(single ? {} : { parts }),
+      consistency: this.#consistency,
+      maxWaitMillis: this.options.maxWaitMillis ?? null,
+      mutationId: null,
+      dot: null,
     };
   }
 
@@ -275,7 +289,13 @@ class RecordingClient implements SequentialClient {
     const end = await retryWrite(clients, send, { timeoutMillis: deadlineMillis });
     if (end.kind === 'ok') this.#absorb(end.write.session);
     const line = recordWrite(workload, {
-      ...{ process: this.#process, sessionName: this.#sessionName, region, parts, mutationId, invoked, end },
+      process: this.#process,
+      sessionName: this.#sessionName,
+      region,
+      parts,
+      mutationId,
+      invoked,
+      end,
       consistency: this.#consistency,
       ...(options.acks === undefined ? {} : { acks: options.acks }),
       ...(options.maxWaitMillis === undefined ? {} : { maxWaitMillis: options.maxWaitMillis }),

@@ -36,15 +36,29 @@ describe('a batch', () => {
   const outcome = ({ mutationId }: BatchChange): BatchOutcome => ({
     ok: true,
     write: {
-      ...{ ...entity, mutationId, dot: `us~1:0:${mutationId.length}`, version: 'v', seen: {} },
-      ...{ changed: true, replayed: false, confirmed: [], region: 'us', session: 's' },
+      ...entity,
+      mutationId,
+      dot: `us~1:0:${mutationId.length}`,
+      version: 'v',
+      seen: {},
+      changed: true,
+      replayed: false,
+      confirmed: [],
+      region: 'us',
+      session: 's',
     },
   });
   const overloaded: BatchOutcome = {
     ok: false,
     error: {
-      ...{ status: 503, code: 'overloaded', title: '', detail: '', retryable: true },
-      ...{ requestId: '', region: 'us', errors: [] },
+      status: 503,
+      code: 'overloaded',
+      title: '',
+      detail: '',
+      retryable: true,
+      requestId: '',
+      region: 'us',
+      errors: [],
     },
   };
 

@@ -35,11 +35,14 @@ describe('gRPC', () => {
   it('rejects a message over the limit', async () => {
     const argumentsJson = 'x'.repeat(1024 * 1024);
     const changes = Array.from({ length: 17 }, (_, at) => ({
-      ...{ type: 'cart', id: `${at}` },
+      type: 'cart',
+      id: `${at}`,
       operations: [{ field: 'coupon', op: 'set', argumentsJson }],
     }));
     expect(await us.errorOf('batch', { changes })).toMatchObject({
-      ...{ status: 3, code: 'too_large', detail: expect.stringContaining(String(messageBytesMax)) },
+      status: 3,
+      code: 'too_large',
+      detail: expect.stringContaining(String(messageBytesMax)),
       metadata: { region: 'us', retryable: 'false' },
     });
   });

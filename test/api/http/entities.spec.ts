@@ -659,7 +659,10 @@ describe('a conflict over HTTP', () => {
     const shown = (await send('GET', '/v1/entities/cart/kept')).body.value.coupon;
     expect(shown).toBe('second');
     const side = (region: string, value: string) => ({
-      ...{ region, caller: 'local', note: `because of ${value}`, kept: value === shown },
+      region,
+      caller: 'local',
+      note: `because of ${value}`,
+      kept: value === shown,
       time: { wallMillis: expect.any(Number), counter: expect.any(Number) },
       change: { kind: 'update', changes: [{ value }] },
     });
@@ -688,7 +691,8 @@ describe('a conflict over HTTP', () => {
 
     const blind = await send('PATCH', '/v1/entities/cart/c', { body: { slot: 'two' } });
     expect((await send('GET', `/v1/conflicts?after=${id}`)).body).toMatchObject({
-      ...{ code: 'invalid_request', errors: [{ path: '/query/after' }] },
+      code: 'invalid_request',
+      errors: [{ path: '/query/after' }],
     });
     expect(blind).toMatchObject({
       status: 428,

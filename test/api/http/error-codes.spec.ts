@@ -29,7 +29,11 @@ const carts = defineAtoll({
   entities: { ...apiDeclaration.entities, payment, ticket, pool, account, bench },
 });
 const notes = custom({
-  ...{ name: 'notes', version: 1, initial: 0, operations: ['add'], samples: [{ op: 'add' }] },
+  name: 'notes',
+  version: 1,
+  initial: 0,
+  operations: ['add'],
+  samples: [{ op: 'add' }],
   decide: () => ({ change: 1 }),
   apply: (count: number) => count + 1,
 });

@@ -26,7 +26,8 @@ let apiServers: MemoryApiServers;
 let base: string;
 beforeAll(async () => {
   const tokens = Object.entries(clients).map(([name, role]) => ({
-    ...{ name, role },
+    name,
+    role,
     token: `the-token-of-the-client-${name}`,
   }));
   apiServers = await MemoryApiServers.started(tokens, {}, { requestsMax, commandsMax });
@@ -38,7 +39,9 @@ afterAll(() => apiServers?.stop(), apiServerStartMillisMax);
 const inProgress = () => apiServers.at('us').process.admission.inProgress;
 const write = (client: Client): Promise<TestResponse> =>
   sendRequest(base, {
-    ...{ method: 'PATCH', url: '/v1/entities/cart/1', body: '{"coupon":"A"}' },
+    method: 'PATCH',
+    url: '/v1/entities/cart/1',
+    body: '{"coupon":"A"}',
     headers: headersOf(client),
   });
 

@@ -61,7 +61,9 @@ describe('the history in each region names the token that wrote', () => {
   it.each(writes)('%s', async (_name, entityPath, method, url, body) => {
     for (const region of regions) {
       const written = await sendRequest(bases[region]!, {
-        ...{ method, url, headers },
+        method,
+        url,
+        headers,
         ...(body === undefined ? {} : { body: JSON.stringify(body) }),
       });
       expect(written.status, JSON.stringify(written.body)).toBe(200);
@@ -85,7 +87,9 @@ it('shows why a change was made, in the history of each region and in the status
   const note = 'the customer called: "wrong size"';
   const url = '/v1/entities/cart/noted';
   const written = await sendRequest(bases.us!, {
-    ...{ method: 'POST', url: `${url}/changes`, headers: { ...headers, 'idempotency-key': 'noted-1' } },
+    method: 'POST',
+    url: `${url}/changes`,
+    headers: { ...headers, 'idempotency-key': 'noted-1' },
     body: JSON.stringify({ ...add('views'), note }),
   });
   expect(written.status, JSON.stringify(written.body)).toBe(200);

@@ -135,7 +135,9 @@ describe('a strong type over HTTP', () => {
 });
 
 const add = (id: string, by: number, more = {}): object => ({
-  ...{ type: 'account', id, ...more },
+  type: 'account',
+  id,
+  ...more,
   operations: [{ field: 'balance', op: 'increment', by }],
 });
 const transact = (region: string, changes: readonly object[], headers = {}): Promise<TestResponse> =>
@@ -179,7 +181,8 @@ describe('an atomic change over HTTP and gRPC', () => {
     const created = await transact('us', create);
     expect(created.body.changes).toMatchObject([{ changed: true }, { changed: true }]);
     expect((await transact('us', create)).body).toMatchObject({
-      ...{ code: 'precondition_failed', errors: [{ path: '/changes/1' }] },
+      code: 'precondition_failed',
+      errors: [{ path: '/changes/1' }],
     });
     const nothing = await transact('us', [add('acme:c', 0)]);
     expect(nothing.body.changes).toMatchObject([{ changed: false }]);
@@ -192,7 +195,8 @@ describe('an atomic change over HTTP and gRPC', () => {
   it('has the same results and errors over gRPC', async () => {
     const us = new GrpcTestClient(grpc.us!);
     const change = (id: string, by: number): object => ({
-      ...{ type: 'account', id },
+      type: 'account',
+      id,
       operations: [{ field: 'balance', op: 'increment', argumentsJson: JSON.stringify({ by }) }],
     });
     const headers = { 'idempotency-key': 'us.grpc', 'atoll-max-wait': '8000', 'atoll-acks': 'majority' };

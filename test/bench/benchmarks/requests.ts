@@ -49,7 +49,9 @@ export const requestsBenchmark: Benchmark = {
       new URL('../load/requester.js', import.meta.url),
       {
         urls: { atoll: `http://${settings.http}`, plain: await plain.url(), constant: await constant.url() },
-        ...{ region: settings.region, grpc: settings.grpc, documents },
+        region: settings.region,
+        grpc: settings.grpc,
+        documents,
       },
     );
     context.progress('writing the documents');

@@ -37,7 +37,8 @@ export async function openRequester({ urls, region, grpc, documents }: Requester
   const nextIds = (): readonly string[] => Array.from({ length: requestBatch }, nextId);
   const operation = () => ({ field: 'body', op: 'set', value: load.nextBody() });
   const rpcOperation = () => ({
-    ...{ field: 'body', op: 'set' },
+    field: 'body',
+    op: 'set',
     argumentsJson: JSON.stringify({ value: load.nextBody() }),
   });
 
@@ -84,7 +85,9 @@ export async function openRequester({ urls, region, grpc, documents }: Requester
     'client batch of writes': async () =>
       atoll.regions[region]?.batch(
         nextIds().map((id) => ({
-          ...{ type: 'document', id, operations: [operation()] },
+          type: 'document',
+          id,
+          operations: [operation()],
           mutationId: newMutationId(region),
         })),
       ),

@@ -45,10 +45,15 @@ export async function startCarrier(
   const settings = { kind, schema, sizes, topic };
   const [source, sink] = await Promise.all([
     startContender<typeof openCarrierSource>(context, new URL('./carrier-source.js', import.meta.url), {
-      ...{ ...settings, requestsMax, postgresUrl: fromUrl, brokers: from },
+      ...settings,
+      requestsMax,
+      postgresUrl: fromUrl,
+      brokers: from,
     }),
     startContender<typeof openCarrierSink>(context, new URL('./carrier-sink.js', import.meta.url), {
-      ...{ ...settings, postgresUrl: toUrl, brokers: to },
+      ...settings,
+      postgresUrl: toUrl,
+      brokers: to,
     }),
   ]);
   let next = 1;

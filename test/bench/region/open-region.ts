@@ -81,7 +81,11 @@ export async function openRegion(
   const { admission } = engine;
   const report = (error: unknown): void => log('error', 'unexpected error in a request', { error });
   const api = createRegionApi({
-    ...{ service: engine, types, region, members, report },
+    service: engine,
+    types,
+    region,
+    members,
+    report,
     quantiles: telemetry.quantiles.bind(telemetry),
     recentLag: telemetry.recentLag,
     audit: () => undefined,
@@ -89,7 +93,13 @@ export async function openRegion(
   const tokens = new BearerTokens([]);
   const failures = new AuthenticationFailures(telemetry);
   const app = await createApiServer({
-    ...{ api, tokens, failures, admission, telemetry, report, log },
+    api,
+    tokens,
+    failures,
+    admission,
+    telemetry,
+    report,
+    log,
     version: '0.0.0',
   });
   const peerOptions: PeerServiceOptions = {
@@ -102,7 +112,12 @@ export async function openRegion(
   };
   app.connectMicroservice(
     grpcServerOptions({
-      ...{ region, address: grpc, tokens, failures, admission, isReady: () => api.isReady() },
+      region,
+      address: grpc,
+      tokens,
+      failures,
+      admission,
+      isReady: () => api.isReady(),
       peers: peerOptions,
     }),
   );

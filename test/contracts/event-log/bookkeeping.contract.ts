@@ -15,7 +15,10 @@ export function bookkeepingContract(opened: Opened): void {
     const rows = [
       conflictRow('b', { detectedMillis: 20, resolutions: resolutionBy({ actor: otherActor, seq: 3 }) }),
       conflictRow('a', {
-        ...{ detectedMillis: 30, field: '*', lowChange: 'x\u0000y', highChange: { ['__proto__']: 1 } },
+        detectedMillis: 30,
+        field: '*',
+        lowChange: 'x\u0000y',
+        highChange: { ['__proto__']: 1 },
       }),
       conflictRow('c', { detectedMillis: 20, entity: cart('2') }),
       conflictRow('d', { detectedMillis: 4, entity: { type: 'profile', id: '1' } }),

@@ -101,7 +101,10 @@ export function readsContract(opened: Opened): void {
   test('keeps the checkpoint of an entity that has the most events', async () => {
     const { log } = opened();
     const row = (id: string, events: number) => ({
-      ...{ entity: cart(id), shard: 1, events, state: `{"text":"ü\\u0000","events":${events}}` },
+      entity: cart(id),
+      shard: 1,
+      events,
+      state: `{"text":"ü\\u0000","events":${events}}`,
     });
     expect(await log.checkpoint(cart('1'))).toBeUndefined();
     for (const events of [3, 7, 5]) await log.saveCheckpoint(row('1', events));

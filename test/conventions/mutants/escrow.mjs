@@ -56,8 +56,8 @@ export const escrowMutants = [
     name: 'a repeated transfer request transfers again',
     rule: '§8',
     file: 'libs/engine/escrow/escrow-transfers.ts',
-    find: "...{ entity, kind: 'update', mutationId },",
-    replace: "...{ entity, kind: 'update', ...(mutationId === '' && { mutationId }) },",
+    find: "kind: 'update',\n      mutationId,",
+    replace: "kind: 'update',\n      ...(mutationId === '' && { mutationId }),",
     caughtBy: engine(
       'escrow/escrow-transfers.spec.ts',
       'is transferred once if the request is repeated after a lost response',

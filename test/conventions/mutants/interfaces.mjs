@@ -135,8 +135,8 @@ export const interfaceMutants = [
     name: 'api: the events of a batch do not name the token that wrote them',
     rule: 'api',
     file: 'apps/region/operations/writes.ts',
-    find: '...{ requestId, caller, level,',
-    replace: '...{ requestId, caller: caller && undefined, level,',
+    find: 'requestId,\n    caller,\n    level,',
+    replace: 'requestId,\n    caller: caller && undefined,\n    level,',
     caughtBy: unit('test/api/http/history.spec.ts', 'a batch'),
   },
   {

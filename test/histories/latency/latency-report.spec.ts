@@ -3,7 +3,9 @@ import { latencyPlot, latencyTable, targetMillis } from './latency-report.js';
 import type { LatencyRow } from './measure-latency.js';
 
 const rows: readonly LatencyRow[] = ['us', 'eu'].map((region, index) => ({
-  ...{ operation: 'read, quorum', region, roundTripMillis: 80 * (index + 1) },
+  operation: 'read, quorum',
+  region,
+  roundTripMillis: 80 * (index + 1),
   millis: { count: 10, p50: 85.2, p90: 90, p99: 99.6, p999: 120, max: 120 },
 }));
 

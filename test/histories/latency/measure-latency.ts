@@ -125,7 +125,10 @@ async function measureRegion(
   }
   const { region } = client;
   return measured.map(({ operation, roundTrips }, index) => ({
-    ...{ operation, region, roundTripMillis: roundTrips(region), millis: percentilesOf(millis[index] ?? []) },
+    operation,
+    region,
+    roundTripMillis: roundTrips(region),
+    millis: percentilesOf(millis[index] ?? []),
   }));
 }
 

@@ -23,7 +23,9 @@ export async function recordLatency(
   const matrix = loadDelayMatrix('global');
   const before = loadAverage();
   const harness = await openFaultHarness(stack.descriptor, {
-    ...{ regions, latency: 'global', declaration: compiledModule('histories/declaration.js') },
+    regions,
+    latency: 'global',
+    declaration: compiledModule('histories/declaration.js'),
   });
   let rows: readonly LatencyRow[];
   try {

@@ -148,8 +148,15 @@ class Harness implements FaultHarness {
     const name = nameOf(region, index);
     const { stack, keys, regions } = this;
     const started = await startRegionProcess({
-      ...{ stack, region, keys, name, ports: this.#portsOf(region, index), members: regions },
-      ...{ declaration: this.#declaration, program: regionProgram, readyMillisMax: 60_000 },
+      stack,
+      region,
+      keys,
+      name,
+      ports: this.#portsOf(region, index),
+      members: regions,
+      declaration: this.#declaration,
+      program: regionProgram,
+      readyMillisMax: 60_000,
       logFile: join(stack.descriptor.logDirectory, `faults-${this.#run}-${name}.log`),
       environment: { ATOLL_POSTGRES_URL: this.databaseUrl(region) },
     });

@@ -22,7 +22,9 @@ const leader = 'us';
 const plan = {
   samples: 20,
   warmUps: 20,
-  ...{ leader, regions: [leader, 'eu'], onlyRemote: true },
+  leader,
+  regions: [leader, 'eu'],
+  onlyRemote: true,
 };
 /** Other load on the machine only adds to a latency. So the lowest median of several measurements counts. */
 const measurementsMax = 3;

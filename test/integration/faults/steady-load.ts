@@ -76,8 +76,13 @@ export async function startSteadyLoad(
         { timeoutMillis: patienceMillis, triesPerRegion: 2 },
       );
       recordWrite(workload, {
-        ...{ process, sessionName: null, region, parts: [partOf(entity, operation)] },
-        ...{ mutationId, invoked, end },
+        process,
+        sessionName: null,
+        region,
+        parts: [partOf(entity, operation)],
+        mutationId,
+        invoked,
+        end,
       });
       done += 1;
     }

@@ -66,7 +66,9 @@ export async function republishTopic(
   for (let time = 0; time < times; time += 1) {
     for (let from = 0; from < records.length; from += 500) {
       const messages = records.slice(from, from + 500).map(({ partition, message }) => ({
-        ...{ partition, key: message.key, value: message.value },
+        partition,
+        key: message.key,
+        value: message.value,
         ...(message.headers ? { headers: message.headers } : {}),
       }));
       await producer.send({ topic, messages });

@@ -136,7 +136,10 @@ itInFullSize(
     for (let attempt = 1; attempt <= 5; attempt += 1) {
       const request = { plan, run: `control-${seed}-${attempt}`, operationsMin, ...load };
       const [history] = await recordHistories([request], {
-        ...{ harness, faults: faultPlans.links, seed: seed + attempt, millisMax },
+        harness,
+        faults: faultPlans.links,
+        seed: seed + attempt,
+        millisMax,
       });
       anomalies = countAnomalies(history as History);
       if (Math.min(...Object.values(anomalies)) > 0) break;

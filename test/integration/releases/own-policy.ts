@@ -4,7 +4,11 @@ import { custom } from '@atoll/schema/policies.js';
 import { fields } from './first.js';
 
 const rounds = custom({
-  ...{ name: 'rounds', version: 1, initial: 0, operations: ['add'], samples: [{ op: 'add' }] },
+  name: 'rounds',
+  version: 1,
+  initial: 0,
+  operations: ['add'],
+  samples: [{ op: 'add' }],
   decide: () => ({ change: 1 }),
   apply: (count: number, change: number) => count + change,
 });

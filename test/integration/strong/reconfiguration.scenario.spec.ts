@@ -147,7 +147,8 @@ const transfer = (from: string, to: string, by: number) =>
     { id: from, by: -by },
     { id: to, by },
   ].map(({ id, by: amount }) => ({
-    ...{ type: 'account', id },
+    type: 'account',
+    id,
     operations: [{ field: 'balance', op: 'increment', by: amount }],
   }));
 

@@ -219,7 +219,10 @@ export const simTypes: EntityTypes = new Map(
     return [
       name,
       {
-        ...{ name, schemaVersion: 1, onDelete, consistency },
+        name,
+        schemaVersion: 1,
+        onDelete,
+        consistency,
         ...(partitionBy && { partitionBy }),
         fields: new Map(Object.entries(fields).map(([field, { policy }]) => [field, { policy }])),
       },

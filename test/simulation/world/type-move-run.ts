@@ -82,7 +82,9 @@ export async function simulateMoves(seed: number): Promise<MovesResult> {
   const acknowledged = visits.filter((visit) => visit.acknowledged !== Infinity).length;
   return {
     ...(failure && { failure }),
-    ...{ acknowledged, strongReads, rejectedByMove: rejectedByMove.size },
+    acknowledged,
+    strongReads,
+    rejectedByMove: rejectedByMove.size,
     ...recordsOf(world),
     trace: world.trace,
   };

@@ -28,7 +28,9 @@ function readContext(request: ApiRequest): RequestContext {
   if (method === 'DELETE' && body !== undefined && body !== null)
     throw new OperatingError('invalid_request', 'DELETE takes no body.');
   return readRequestContext({
-    ...{ requestId, caller, queuedMillis },
+    requestId,
+    caller,
+    queuedMillis,
     names: Object.keys(headers),
     header: (name) => headerOf(request, name),
     isConditionalRead: method === 'GET' || method === 'HEAD',

@@ -122,7 +122,10 @@ test.each(Object.entries(retriedSales))(
     const policy = boundedCounter({ min: 0 });
     const fields = new Map([[counterField, { policy }]]);
     const type: EntityType = {
-      ...{ name: 'sample', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual' },
+      name: 'sample',
+      schemaVersion: 1,
+      onDelete: 'update-wins',
+      consistency: 'eventual',
       fields,
     };
     const { events } = playCounterSteps(type, steps);

@@ -87,7 +87,10 @@ export function boundedCounter(
     name: 'bounded-counter',
     version: 1,
     description: {
-      ...{ name: 'bounded-counter', version: 1, min, max: max ?? null },
+      name: 'bounded-counter',
+      version: 1,
+      min,
+      max: max ?? null,
       ...(leaseMillis !== undefined && { leaseMillis }),
     },
     appliesDuplicates: false,

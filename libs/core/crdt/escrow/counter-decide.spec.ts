@@ -38,8 +38,14 @@ class SequentialCounter {
     const time = { wallMillis: 1, counter: 0, actor };
     const known = { covers: () => true, everyCopyCovers: () => true, observes: () => true };
     const after = this.#policy.apply(this.#escrow, {
-      ...{ change, dot, time, event: { dot, time, context: new Map() }, ...known },
-      ...{ canonicalDotOf: (one) => one, isEffective: true, role: 'canonical' },
+      change,
+      dot,
+      time,
+      event: { dot, time, context: new Map() },
+      ...known,
+      canonicalDotOf: (one) => one,
+      isEffective: true,
+      role: 'canonical',
     });
     if (after !== needsRebuild) this.#escrow = after;
     return (this.#policy.value(this.#escrow) as { readonly value: number }).value;

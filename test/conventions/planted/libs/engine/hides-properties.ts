@@ -1,0 +1,6 @@
+export const point = {
+  ...{
+    x: 1,
+  },
+  y: 2,
+};
