@@ -1,15 +1,15 @@
 import { writeFile } from 'node:fs/promises';
 import { usage } from '@atoll/cli/terminal/exit.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
-import { toDbcop } from '@atoll/verify/exporters/dbcop.js';
-import { toElle } from '@atoll/verify/exporters/elle.js';
-import type { Exported } from '@atoll/verify/exporters/exported.js';
-import { toPlume } from '@atoll/verify/exporters/plume.js';
-import { toPorcupine } from '@atoll/verify/exporters/porcupine.js';
-import type { SessionRule } from '@atoll/verify/exporters/register-sessions.js';
-import type { OperationLine } from '@atoll/verify/history/history-line.js';
-import { loadHistory } from '@atoll/verify/history/history-recorder.js';
-import { InputError, whyUnreadable, whyUnwritable } from '@atoll/verify/workload/input-file.js';
+import { toDbcop } from '@atoll/checkers/exporters/dbcop.js';
+import { toElle } from '@atoll/checkers/exporters/elle.js';
+import type { Exported } from '@atoll/checkers/exporters/exported.js';
+import { toPlume } from '@atoll/checkers/exporters/plume.js';
+import { toPorcupine } from '@atoll/checkers/exporters/porcupine.js';
+import type { SessionRule } from '@atoll/checkers/exporters/register-sessions.js';
+import type { OperationLine } from '@atoll/checkers/history/history-line.js';
+import { loadHistory } from '@atoll/checkers/history/history-recorder.js';
+import { InputError, whyUnreadable, whyUnwritable } from '@atoll/checkers/workload/input-file.js';
 
 export interface ExportFlags {
   /** The external checker. */

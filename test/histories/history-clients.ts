@@ -1,13 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import { paceOf } from '@atoll/verify/workload/progress.js';
+import { paceOf } from '@atoll/checkers/workload/progress.js';
 import {
   startClient,
   type SequentialClient,
   type FieldRead,
-} from '@atoll/verify/workload/sequential-client.js';
-import { wasDenied, type Workload } from '@atoll/verify/workload/workload.js';
-import type { Outcome } from '@atoll/verify/history/history-line.js';
+} from '@atoll/checkers/workload/sequential-client.js';
+import { wasDenied, type Workload } from '@atoll/checkers/workload/workload.js';
+import type { Outcome } from '@atoll/checkers/history/history-line.js';
 import { seeded, type Draw } from './seeded.js';
 import { EntityPool, type EntityKind, type PooledEntity } from './entity-pool.js';
 import type { HistoryPlan } from './level-plans.js';

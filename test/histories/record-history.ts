@@ -1,8 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import type { History } from '@atoll/verify/history/history-line.js';
-import { openRecorder, type HistoryRecorder } from '@atoll/verify/history/history-recorder.js';
-import { recordFinals } from '@atoll/verify/workload/evidence.js';
-import { createWorkload } from '@atoll/verify/workload/workload.js';
+import type { History } from '@atoll/checkers/history/history-line.js';
+import { openRecorder, type HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
+import { recordFinals } from '@atoll/checkers/workload/evidence.js';
+import { createWorkload } from '@atoll/checkers/workload/workload.js';
 import { awaitConvergence } from '@atoll/client/convergence.js';
 import type { FaultHarness } from '../integration/faults/fault-harness.js';
 import { FaultInjector } from './fault-injector.js';

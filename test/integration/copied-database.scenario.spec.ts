@@ -10,7 +10,7 @@ import { findStack } from '@atoll/devstack/control.js';
 import type { DevStack } from '@atoll/devstack/dev-stack.js';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
-import { paceOf } from '@atoll/verify/workload/progress.js';
+import { paceOf } from '@atoll/checkers/workload/progress.js';
 import { atollProgram } from '../../libs/testing/atoll-program.js';
 import { freePort } from '../api/free-port.js';
 import type declaration from '../histories/declaration.js';

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
 import { documentFileDefault } from '@atoll/demo/tour/tour-files.js';
-import { openRecorder } from '@atoll/verify/history/history-recorder.js';
-import { readDocumentFile } from '@atoll/verify/workload/document-file.js';
-import { longestChain, replayBare, runsOf } from '@atoll/verify/workload/document-plan.js';
-import { replayDocument } from '@atoll/verify/workload/document-replay.js';
-import { createWorkload } from '@atoll/verify/workload/workload.js';
+import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
+import { readDocumentFile } from '@atoll/checkers/workload/document-file.js';
+import { longestChain, replayBare, runsOf } from '@atoll/checkers/workload/document-plan.js';
+import { replayDocument } from '@atoll/checkers/workload/document-replay.js';
+import { createWorkload } from '@atoll/checkers/workload/workload.js';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
 import { build } from '../build.js';
 import { compiledModule } from '../paths.js';

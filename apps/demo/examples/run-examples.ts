@@ -3,8 +3,14 @@ import type { EntityRef, Json, JsonObject, WriteResult } from '@atoll/api/types.
 import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/retry.js';
 import { CommandFailed, exitCodes } from '@atoll/cli/terminal/exit.js';
 import type { Table } from '@atoll/cli/terminal/table.js';
-import { startClient } from '@atoll/verify/workload/sequential-client.js';
-import { clientOf, recordWrite, partOf, wasDenied, type Workload } from '@atoll/verify/workload/workload.js';
+import { startClient } from '@atoll/checkers/workload/sequential-client.js';
+import {
+  clientOf,
+  recordWrite,
+  partOf,
+  wasDenied,
+  type Workload,
+} from '@atoll/checkers/workload/workload.js';
 import type { ObservedValues, ThreeRegions, Example, Expectation, ExampleClient } from './example.js';
 
 /** The region may wait this long for other regions. While the links are cut, they do not respond. Enough for a busy machine. */

@@ -1,7 +1,7 @@
 import type { RegionClient } from '@atoll/client/region-client.js';
-import type { HistoryRecorder } from '@atoll/verify/history/history-recorder.js';
-import { rulesOf } from '@atoll/verify/history/field-rules.js';
-import { totalsOf, totalsText } from '@atoll/verify/workload/retail-plan.js';
+import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
+import { rulesOf } from '@atoll/checkers/history/field-rules.js';
+import { totalsOf, totalsText } from '@atoll/checkers/workload/retail-plan.js';
 import atoll from './atoll.config.js';
 import type { ReplayedDocument } from './document-step.js';
 import type { ExampleResult } from '../examples/run-examples.js';

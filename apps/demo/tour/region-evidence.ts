@@ -3,12 +3,12 @@ import { isDeepStrictEqual } from 'node:util';
 import { shownEverywhere } from '@atoll/client/convergence.js';
 import type { RegionClient } from '@atoll/client/region-client.js';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
-import { concurrencyOf, type Concurrency } from '@atoll/verify/history/concurrency.js';
-import { conflictKey, conflictsByDefinition } from '@atoll/verify/history/conflict-oracle.js';
-import type { FieldRules } from '@atoll/verify/history/field-rules.js';
-import type { HistoryRecorder } from '@atoll/verify/history/history-recorder.js';
-import { checkRun, valueKey } from '@atoll/verify/history/check-run.js';
-import type { RunResult } from '@atoll/verify/history/run-result.js';
+import { concurrencyOf, type Concurrency } from '@atoll/checkers/history/concurrency.js';
+import { conflictKey, conflictsByDefinition } from '@atoll/checkers/history/conflict-oracle.js';
+import type { FieldRules } from '@atoll/checkers/history/field-rules.js';
+import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
+import { checkRun, valueKey } from '@atoll/checkers/history/check-run.js';
+import type { RunResult } from '@atoll/checkers/history/run-result.js';
 import {
   recordFinalValues,
   historyEvents,
@@ -18,7 +18,7 @@ import {
   readHistories,
   touchedBy,
   type LoggedHistory,
-} from '@atoll/verify/workload/evidence.js';
+} from '@atoll/checkers/workload/evidence.js';
 
 /** The final state of one region. */
 export interface RegionEvidence {

@@ -12,7 +12,7 @@
  *    compares both over generated histories with concurrent changes, retries, deletes and restarts.
  * 5. Write a spec beside the policy with `scenario()` (`test/properties/scenario.ts`): one test for each rule of its own,
  *    and one for the operations it rejects.
- * 6. If concurrent changes can conflict, add the rule to `libs/verify/history/field-rules.ts`, which checks the conflicts
+ * 6. If concurrent changes can conflict, add the rule to `libs/checkers/history/field-rules.ts`, which checks the conflicts
  *    that a running service reports.
  * 7. Describe when to use it in `docs/reference/choosing.md`, and its operations in `docs/reference/api.md`.
  *

@@ -1,7 +1,7 @@
 import * as Y from 'yjs';
 import { documentFileDefault } from '@atoll/demo/tour/tour-files.js';
-import { readDocumentFile } from '@atoll/verify/workload/document-file.js';
-import { replayBare } from '@atoll/verify/workload/document-plan.js';
+import { readDocumentFile } from '@atoll/checkers/workload/document-file.js';
+import { replayBare } from '@atoll/checkers/workload/document-plan.js';
 import { alternate, atLeast, atMost, measure, ratesOf, type Benchmark, type Slice } from '../benchmark.js';
 import { barsOf } from '../plot.js';
 import { regionSettings, startRegion } from '../region/regions.js';

@@ -1,20 +1,20 @@
 import { newMutationId } from '@atoll/client/mutation-id.js';
 import type { RegionClient } from '@atoll/client/region-client.js';
 import { retryWrite } from '@atoll/client/retry.js';
-import { openRecorder } from '@atoll/verify/history/history-recorder.js';
-import { checkRun } from '@atoll/verify/history/check-run.js';
-import type { RunResult } from '@atoll/verify/history/run-result.js';
+import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
+import { checkRun } from '@atoll/checkers/history/check-run.js';
+import type { RunResult } from '@atoll/checkers/history/run-result.js';
 import {
   finalValues,
   loggedEvents,
   readAll,
   readHistories,
   touchedBy,
-} from '@atoll/verify/workload/evidence.js';
-import { paceOf } from '@atoll/verify/workload/progress.js';
-import { readRetailFile } from '@atoll/verify/workload/retail-file.js';
-import { commandsOf } from '@atoll/verify/workload/retail-plan.js';
-import { createWorkload, recordWrite, partOf, type Workload } from '@atoll/verify/workload/workload.js';
+} from '@atoll/checkers/workload/evidence.js';
+import { paceOf } from '@atoll/checkers/workload/progress.js';
+import { readRetailFile } from '@atoll/checkers/workload/retail-file.js';
+import { commandsOf } from '@atoll/checkers/workload/retail-plan.js';
+import { createWorkload, recordWrite, partOf, type Workload } from '@atoll/checkers/workload/workload.js';
 import { awaitConvergence } from '@atoll/client/convergence.js';
 import { readBefore } from '@atoll/demo/tour/replay-step.js';
 import { retailFileDefault } from '@atoll/demo/tour/tour-files.js';

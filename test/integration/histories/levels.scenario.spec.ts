@@ -1,8 +1,11 @@
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
-import { fieldModels } from '@atoll/verify/checkers/field-model.js';
-import { checkCausalityByVersion, checkSessionsByVersion } from '@atoll/verify/checkers/version-order.js';
-import { checkValueOrder } from '@atoll/verify/checkers/value-order.js';
-import type { History } from '@atoll/verify/history/history-line.js';
+import { fieldModels } from '@atoll/checkers/consistency/field-model.js';
+import {
+  checkCausalityByVersion,
+  checkSessionsByVersion,
+} from '@atoll/checkers/consistency/version-order.js';
+import { checkValueOrder } from '@atoll/checkers/consistency/value-order.js';
+import type { History } from '@atoll/checkers/history/history-line.js';
 import { faultPlans, normalDelay, shortFaultPlan, type FaultStep } from '../../histories/fault-plans.js';
 import { checkHistory, historyPlans, type HistoryPlan } from '../../histories/level-plans.js';
 import { buildPorcupine, type Porcupine } from '../../histories/porcupine-program.js';
