@@ -123,24 +123,31 @@ async function compile(projects) {
 }
 
 /**
- * Bundles the packages with a `require` entry for CommonJS. Jest cannot load ES modules in CommonJS tests, not even with `import()`. Only packages that the
- * user installs as well stay outside of the bundle.
+ * Bundles the entry points that have a `require` condition for CommonJS. Jest cannot load ES modules in CommonJS tests, not even
+ * with `import()`. Only packages that the user installs as well stay outside of the bundle. The entry points of a package share
+ * their modules, so that each error class exists once.
  */
 async function bundleForCommonJs(folder) {
   // A folder without a package.json is left over from a package that has moved.
   const manifest = JSON.parse(await readFile(join(root, folder, 'package.json'), 'utf8').catch(() => '{}'));
-  const entry = manifest.exports?.['.'];
-  if (entry?.require === undefined) return;
+  const entries = Object.values(manifest.exports ?? {}).filter((entry) => entry.require !== undefined);
+  if (entries.length === 0) return;
   const { rolldown } = await import('rolldown');
-  const isShared = (id) =>
-    id in (manifest.peerDependencies ?? {}) || (id !== manifest.name && id === '@atoll/client');
+  const isShared = (id) => id in (manifest.peerDependencies ?? {}) || /^@atoll\/client(\/|$)/.test(id);
+  const nameOf = (entry) => relative('dist', entry.require).replace(/\.cjs$/, '');
   const bundle = await rolldown({
-    input: join(root, folder, entry.default),
+    input: Object.fromEntries(entries.map((entry) => [nameOf(entry), join(root, folder, entry.default)])),
     platform: 'node',
     external: (id) => isBuiltin(id) || isShared(id),
   });
-  const format = { format: 'cjs', exports: 'named', dynamicImportInCjs: false };
-  await bundle.write({ file: join(root, folder, entry.require), ...format });
+  await bundle.write({
+    dir: join(root, folder, 'dist'),
+    entryFileNames: '[name].cjs',
+    chunkFileNames: 'chunks/[name].cjs',
+    format: 'cjs',
+    exports: 'named',
+    dynamicImportInCjs: false,
+  });
   await bundle.close();
 }
 

@@ -11,7 +11,7 @@ import type {
   Problem,
   WriteResult,
 } from '@atoll/api/types.js';
-import type { AdminClient } from '@atoll/client/admin.js';
+import type { AdminClient } from '@atoll/client/admin';
 import type {
   ConsoleInfo,
   LinksChange,

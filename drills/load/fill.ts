@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { createRegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient } from '@atoll/client';
 import type { ConnectedAtoll, Operation } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 

@@ -7,8 +7,7 @@ import {
   type RegionClient,
   type Session,
 } from '@atoll/client';
-import { joinRegion, removeRegion } from '@atoll/client/admin.js';
-import { handOverAll } from '@atoll/client/hand-over-all.js';
+import { handOverAll, joinRegion, removeRegion } from '@atoll/client/admin';
 
 /** Regions that are running, wherever that is. `D` is the type of the declaration. */
 export interface ConnectedAtoll<D = unknown, Region extends string = string> {

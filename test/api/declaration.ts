@@ -1,17 +1,17 @@
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
 import {
   addWinsMap,
   addWinsSet,
   boundedCounter,
   counter,
+  defineAtoll,
+  entity,
   flag,
   lastWriterWins,
   maxRegister,
   multiValue,
   orderedStatus,
-} from '@atoll/schema/policies.js';
+} from '@atoll/schema';
 
 /** Types for the API tests: one with most merge policies, one with a bounded counter, and one whose deletes win. */
 export const apiDeclaration = defineAtoll({

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { awaitConvergence, connectAtoll, createRegionClient, type RegionClient } from '@atoll/client';
-import { findProblems } from '@atoll/client/health.js';
+import { findProblems } from '@atoll/client/admin';
 import {
   drill,
   drillDeployed,

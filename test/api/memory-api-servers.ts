@@ -1,6 +1,6 @@
 import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import type { Atoll } from '@atoll/schema/define-atoll.js';
+import type { Atoll } from '@atoll/schema';
 import { limitsDefault, timingDefault, type Limits } from '@atoll/engine/ports/limits.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { AccessToken } from '@atoll/region/config/settings.js';

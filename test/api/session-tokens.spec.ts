@@ -23,7 +23,6 @@ it('a request signs one session token, however many entities it reads or changes
   const api = createRegionApi({
     service: world.region('us'),
     types: likes,
-    policyHashes: new Map(),
     region: 'us',
     members: ['us', 'eu'],
     quantiles: () => Promise.resolve([]),

@@ -1,7 +1,5 @@
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { addWinsSet, boundedCounter, counter, lastWriterWins } from '@atoll/schema/policies.js';
+import { addWinsSet, boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 
 const text = { text: lastWriterWins(z.string()) };
 

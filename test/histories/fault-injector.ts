@@ -1,5 +1,5 @@
-import { handOver, readTopology } from '@atoll/client/admin.js';
-import { retryRead } from '@atoll/client/retry.js';
+import { handOver, readTopology } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
 import { cutBetween, healBetween, pairsOf } from '@atoll/devstack/links.js';
 import type { FaultKind } from '@atoll/checkers/history/history-line.js';
 import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';

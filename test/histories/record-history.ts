@@ -3,7 +3,7 @@ import type { History } from '@atoll/checkers/history/history-line.js';
 import { openRecorder, type HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { recordFinals } from '@atoll/checkers/workload/evidence.js';
 import { createWorkload } from '@atoll/checkers/workload/workload.js';
-import { awaitConvergence } from '@atoll/client/convergence.js';
+import { awaitConvergence } from '@atoll/client';
 import type { FaultHarness } from '../integration/faults/fault-harness.js';
 import { FaultInjector } from './fault-injector.js';
 import type { FaultStep } from './fault-plans.js';

@@ -4,8 +4,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, NoResponse, RequestRefused, type RegionClient } from '@atoll/client';
 import { findStack } from '@atoll/devstack/control.js';
 import type { DevStack } from '@atoll/devstack/dev-stack.js';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, type RegionClient } from '@atoll/client';
 import { documentFileDefault } from '@atoll/demo/tour/tour-files.js';
 import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { readDocumentFile } from '@atoll/checkers/workload/document-file.js';

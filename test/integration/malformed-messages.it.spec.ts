@@ -1,8 +1,7 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, newMutationId, type RegionClient } from '@atoll/client';
 import { repositoryRoot } from '../conventions/repository.js';
 import { RunningRegions } from './running-regions.js';
 

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { joinRegion, readTopology } from '@atoll/client/admin.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, type RegionClient } from '@atoll/client';
+import { joinRegion, readTopology } from '@atoll/client/admin';
 import type {} from './global-setup.js';
 import { RunningRegions } from './running-regions.js';
 import { until } from './until.js';

@@ -1,7 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, inject, it } from 'vitest';
-import { RequestRefused } from '@atoll/client/errors.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, newMutationId, RequestRefused, type RegionClient } from '@atoll/client';
 import { startStack, type OwnedDevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
 import { isFullSize, sized } from '../scenario-size.js';
 import type {} from './global-setup.js';

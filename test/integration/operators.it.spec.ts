@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, vi } from 'vitest';
 import { parse } from 'yaml';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, type RegionClient } from '@atoll/client';
 import { build } from '../build.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { requiredProgram } from '../required-program.js';

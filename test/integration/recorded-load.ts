@@ -1,7 +1,6 @@
 import { expect } from 'vitest';
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import { awaitConvergence } from '@atoll/client/convergence.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { awaitConvergence, type RegionClient } from '@atoll/client';
 import { checkConsistency } from '@atoll/checkers/consistency/check-consistency.js';
 import { openRecorder, type HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { readConflicts, recordFinals } from '@atoll/checkers/workload/evidence.js';

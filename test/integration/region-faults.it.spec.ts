@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { readTopology, revokeEscrow } from '@atoll/client/admin.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, type RegionClient } from '@atoll/client';
+import { readTopology, revokeEscrow } from '@atoll/client/admin';
 import { repositoryRoot } from '../conventions/repository.js';
 import type {} from './global-setup.js';
 import { execute } from './own-database.js';

@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { joinRegion, removeRegion } from '@atoll/client/admin.js';
-import type { RequestRefused } from '@atoll/client/errors.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, type RegionClient, type RequestRefused } from '@atoll/client';
+import { joinRegion, removeRegion } from '@atoll/client/admin';
 import type {} from './global-setup.js';
 import { RunningRegions } from './running-regions.js';
 import { until } from './until.js';

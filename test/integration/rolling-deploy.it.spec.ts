@@ -1,8 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, newMutationId, type RegionClient } from '@atoll/client';
 import { cutBetween, healAll } from '@atoll/devstack/links.js';
 import type {} from './global-setup.js';
 import { RunningRegions } from './running-regions.js';

@@ -1,7 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { boundedCounter, lastWriterWins, multiValue } from '@atoll/schema/policies.js';
+import { boundedCounter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';

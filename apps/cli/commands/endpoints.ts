@@ -1,9 +1,5 @@
 import { Option, type Command } from 'commander';
-import {
-  createRegionClient,
-  type RegionClient,
-  type RegionClientOptions,
-} from '@atoll/client/region-client.js';
+import { createRegionClient, type RegionClient, type RegionClientOptions } from '@atoll/client';
 import { usage } from '../terminal/exit.js';
 import { readCount } from './invocation.js';
 import { findRunningStack, portBaseDefault } from './running-stack.js';

@@ -1,7 +1,13 @@
 import type { Command } from 'commander';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import { AtollError, NoResponse, RequestRefused } from '@atoll/client/errors.js';
-import type { CallOptions, RegionClient, WriteOptions } from '@atoll/client/region-client.js';
+import {
+  AtollError,
+  newMutationId,
+  NoResponse,
+  RequestRefused,
+  type CallOptions,
+  type RegionClient,
+  type WriteOptions,
+} from '@atoll/client';
 import type {
   EntityRead,
   EntityRef,

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { drainEscrow, revokeEscrow, type EscrowOperationResult } from '@atoll/client/admin.js';
+import { drainEscrow, revokeEscrow, type EscrowOperationResult } from '@atoll/client/admin';
 import { exitCodes } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import {

@@ -1,6 +1,5 @@
 import { InvalidArgumentError, type Command } from 'commander';
-import { handOver } from '@atoll/client/admin.js';
-import { handOverAll } from '@atoll/client/hand-over-all.js';
+import { handOver, handOverAll } from '@atoll/client/admin';
 import { exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import {

@@ -1,9 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { addWinsMap, addWinsSet, lastWriterWins, multiValue, removeWinsSet } from '@atoll/schema/policies.js';
+import {
+  addWinsMap,
+  addWinsSet,
+  defineAtoll,
+  entity,
+  lastWriterWins,
+  multiValue,
+  removeWinsSet,
+} from '@atoll/schema';
 import { readOperations, type OperationFlags } from './operations.js';
 
 const { entityTypes } = defineAtoll({

@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { NoResponse, RequestRefused } from '@atoll/client';
 import {
   changeMembers,
   joinRegion,
@@ -6,8 +7,7 @@ import {
   type Membership,
   type RegionJoin,
   type RegionRemoval,
-} from '@atoll/client/admin.js';
-import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
+} from '@atoll/client/admin';
 import { exitCodes, usage } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { addEndpointOptions, chooseRegion, connectRegions, type EndpointFlags } from './endpoints.js';

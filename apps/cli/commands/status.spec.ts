@@ -1,7 +1,5 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { addWinsSet, counter } from '@atoll/schema/policies.js';
+import { addWinsSet, counter, defineAtoll, entity } from '@atoll/schema';
 import { apiServerStartMillisMax, MemoryApiServers } from '@atoll/test/api/memory-api-servers.js';
 import { buildProgram } from '../program.js';
 

@@ -1,15 +1,15 @@
 import type { Command } from 'commander';
+import { NoResponse, RequestRefused, type RegionClient } from '@atoll/client';
 import {
+  incompatibilitiesOf,
+  isSilent,
   readLinks,
   readMembers,
   readTopology,
   type LinkInfo,
   type StrongMembers,
   type Topology,
-} from '@atoll/client/admin.js';
-import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
-import { incompatibilitiesOf, isSilent } from '@atoll/client/health.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+} from '@atoll/client/admin';
 import { exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';
 import { describeMembership } from './region.js';

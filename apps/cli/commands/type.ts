@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander';
-import { moveType, readTypes, type Consistency, type ShardMode } from '@atoll/client/admin.js';
+import { moveType, readTypes, type Consistency, type ShardMode } from '@atoll/client/admin';
 import { exitCodes } from '../terminal/exit.js';
 import { dryRunNote } from '../terminal/output.js';
 import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';

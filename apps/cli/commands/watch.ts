@@ -1,6 +1,5 @@
 import type { Command } from 'commander';
-import { NoResponse } from '@atoll/client/errors.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { NoResponse, type RegionClient } from '@atoll/client';
 import type { Notice } from '@atoll/api/types.js';
 import { exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';

@@ -1,8 +1,7 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { EntityRef } from '@atoll/api/types.js';
-import { AtollError } from '@atoll/client/errors.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { AtollError, type RegionClient } from '@atoll/client';
 import type { RegionChange, RegionContact } from './console-api.js';
 
 const reconnectMillis = 500;

@@ -6,7 +6,7 @@ import type { OutputChunk } from 'rolldown';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
 import { importDeclaration, schemaPackage } from '@atoll/region/config/import-declaration.js';
-import { checkCustomPolicies, isAtoll } from '@atoll/schema/define-atoll.js';
+import { checkCustomPolicies, isAtoll } from '@atoll/schema/internal';
 import { usage } from '../terminal/exit.js';
 
 export interface Declaration {

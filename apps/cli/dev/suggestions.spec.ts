@@ -1,9 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { addWinsMap, counter, lastWriterWins, orderedStatus, text } from '@atoll/schema/policies.js';
-import type { Fields } from '@atoll/schema/entity.js';
+import {
+  addWinsMap,
+  counter,
+  defineAtoll,
+  entity,
+  lastWriterWins,
+  orderedStatus,
+  text,
+  type Fields,
+} from '@atoll/schema';
 import { suggestChange } from './suggestions.js';
 
 const suggest = (fields: Fields, regions = ['us', 'eu']) =>

@@ -1,5 +1,4 @@
-import { NotConverged } from '@atoll/client/convergence.js';
-import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
+import { NoResponse, NotConverged, RequestRefused } from '@atoll/client';
 
 /** The exit codes of the program, for scripts. docs/reference/cli.md explains them. */
 export const exitCodes = {

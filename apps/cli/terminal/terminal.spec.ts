@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
-import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
+import { NoResponse, RequestRefused } from '@atoll/client';
 import { DevStackError } from '@atoll/devstack/errors.js';
 import { InputError } from '@atoll/checkers/workload/input-file.js';
 import { CommandFailed, exitCodeOf } from './exit.js';

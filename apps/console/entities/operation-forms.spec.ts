@@ -3,13 +3,11 @@ import { expect, it } from 'vitest';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import * as policies from '@atoll/schema/policies.js';
+import * as policies from '@atoll/schema';
 import { ownEntity, ownTypes } from '../play/own-entity.js';
 import { buildOperation, formsOf, type OperationForm } from './operation-forms.js';
 
-const { lastWriterWins, multiValue, addWinsMap, addWinsSet, counter } = policies;
+const { defineAtoll, entity, lastWriterWins, multiValue, addWinsMap, addWinsSet, counter } = policies;
 
 /** A declared type with a field of each policy. */
 const { entityTypes } = defineAtoll({

@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import type { LinkInfo, Topology } from '@atoll/client/admin.js';
-import { noResponseOf, problemsOf } from '@atoll/client/health.js';
+import { noResponseOf, problemsOf, type LinkInfo, type Topology } from '@atoll/client/admin';
 import { parseMarkdown } from './markdown.js';
 
 it('reads the blocks of a runbook', () => {

@@ -1,7 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useMemo, useRef } from 'preact/hooks';
-import type { HandoverResult } from '@atoll/client/admin.js';
-import { handOverAll } from '@atoll/client/hand-over-all.js';
+import { handOverAll, type HandoverResult } from '@atoll/client/admin';
 import { adminOf } from '../console-client.js';
 import { NewestResponses } from '../newest-responses.js';
 

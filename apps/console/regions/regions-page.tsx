@@ -1,6 +1,5 @@
 import { useEffect, useMemo } from 'preact/hooks';
-import { isSilent, type HealthProblem } from '@atoll/client/health.js';
-import type { LinkInfo, RecentLag } from '@atoll/client/admin.js';
+import { isSilent, type HealthProblem, type LinkInfo, type RecentLag } from '@atoll/client/admin';
 import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
 import { formatAge, formatCount, formatList } from '../format.js';
 import { Scrolling } from '../scrolling.js';

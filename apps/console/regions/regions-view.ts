@@ -1,14 +1,16 @@
 import { computed } from '@preact/signals';
 import type { ShardsResponse, SloResponse } from '@atoll/api/admin-responses.js';
 import {
+  noResponseOf,
+  problemsOf,
   readLinks,
   readMembers,
   readTopology,
+  type HealthProblem,
   type LinkInfo,
   type RecentLag,
   type Topology,
-} from '@atoll/client/admin.js';
-import { noResponseOf, problemsOf, type HealthProblem } from '@atoll/client/health.js';
+} from '@atoll/client/admin';
 import { adminOf, readOf, RequestFailed } from '../console-client.js';
 import { RegionPoll } from '../region-poll.js';
 

@@ -1,6 +1,6 @@
-import { newMutationId } from '@atoll/client/mutation-id.js';
+import { newMutationId, retryWrite, type RetryOutcome } from '@atoll/client';
+import { retryRead } from '@atoll/client/internal';
 import type { EntityRef, Json, JsonObject, WriteResult } from '@atoll/api/types.js';
-import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/retry.js';
 import { CommandFailed, exitCodes } from '@atoll/cli/terminal/exit.js';
 import type { Table } from '@atoll/cli/terminal/table.js';
 import { startClient } from '@atoll/checkers/workload/sequential-client.js';

@@ -1,11 +1,11 @@
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
 import {
   addWinsMap,
   addWinsSet,
   boundedCounter,
   counter,
+  defineAtoll,
+  entity,
   flag,
   growOnlyCounter,
   lastWriterWins,
@@ -15,7 +15,7 @@ import {
   orderedStatus,
   removeWinsSet,
   text,
-} from '@atoll/schema/policies.js';
+} from '@atoll/schema';
 
 /** The entity types of the tour. */
 export default defineAtoll({

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { shownEverywhere } from '@atoll/client/convergence.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import type { RegionClient } from '@atoll/client';
+import { shownEverywhere } from '@atoll/client/internal';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
 import { concurrencyOf, type Concurrency } from '@atoll/checkers/history/concurrency.js';
 import { conflictKey, conflictsByDefinition } from '@atoll/checkers/history/conflict-oracle.js';

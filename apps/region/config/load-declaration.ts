@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
-import { DeclarationError } from '@atoll/schema/declaration-error.js';
-import { checkCustomPolicies, isAtoll, type Atoll } from '@atoll/schema/define-atoll.js';
+import { DeclarationError, type Atoll } from '@atoll/schema';
+import { checkCustomPolicies, isAtoll } from '@atoll/schema/internal';
 import { importDeclaration } from './import-declaration.js';
 import { SettingsError } from './settings.js';
 

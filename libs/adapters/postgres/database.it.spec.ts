@@ -1,19 +1,19 @@
 import type pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
 import {
   addWinsMap,
   addWinsSet,
   boundedCounter,
   counter,
+  defineAtoll,
+  entity,
   flag,
   lastWriterWins,
   maxRegister,
   orderedStatus,
   text,
-} from '@atoll/schema/policies.js';
+} from '@atoll/schema';
 import {
   cart,
   entityRow,

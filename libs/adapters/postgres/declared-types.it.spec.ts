@@ -2,9 +2,17 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity, type EntityOptions, type Fields } from '@atoll/schema/entity.js';
-import { addWinsSet, counter, custom, lastWriterWins, orderedStatus } from '@atoll/schema/policies.js';
+import {
+  addWinsSet,
+  counter,
+  custom,
+  defineAtoll,
+  entity,
+  lastWriterWins,
+  orderedStatus,
+  type EntityOptions,
+  type Fields,
+} from '@atoll/schema';
 import { cart, otherActor, storedEvent, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { DatabaseRefused } from './failures.js';

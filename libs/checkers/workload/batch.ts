@@ -1,9 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { RequestRefused } from '@atoll/client/errors.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { newMutationId, RequestRefused, type RegionClient, type RetryOutcome } from '@atoll/client';
+import { backoffMillis, classifyFailure } from '@atoll/client/internal';
 import type { BatchChange, WriteResult } from '@atoll/api/types.js';
-import { backoffMillis, classifyFailure, type RetryOutcome } from '@atoll/client/retry.js';
 import { clientOf, recordWrite, partOf, type ChangeRequest, type Workload } from './workload.js';
 
 /** Result of a batch: the outcome of each change, and a session token that covers them. */

@@ -1,6 +1,5 @@
-import { shownEverywhere } from '@atoll/client/convergence.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
-import { retryRead } from '@atoll/client/retry.js';
+import type { RegionClient } from '@atoll/client';
+import { retryRead, shownEverywhere } from '@atoll/client/internal';
 import type {
   Conflict,
   ConflictPage,

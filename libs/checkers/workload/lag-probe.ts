@@ -1,6 +1,4 @@
-import type { Feed } from '@atoll/client/feed.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { newMutationId, type Feed, type RegionClient } from '@atoll/client';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export interface LagMillis {

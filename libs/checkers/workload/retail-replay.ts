@@ -1,6 +1,5 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import { retryWrite, type RetryOutcome } from '@atoll/client/retry.js';
+import { newMutationId, retryWrite, type RetryOutcome } from '@atoll/client';
 import { changeInBatch, type BatchedChange } from './batch.js';
 import type { Pace, Progress } from './progress.js';
 import type { RetailLine } from './retail-file.js';

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { NoResponse, RequestRefused, type RegionClient } from '@atoll/client';
 import type { EntityRead, Json, WriteResult } from '@atoll/api/types.js';
 import { openRecorder } from '../history/history-recorder.js';
 import { startClient, type ClientOptions } from './sequential-client.js';

@@ -1,7 +1,12 @@
-import { NoResponse, RequestRefused } from '@atoll/client/errors.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
-import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/retry.js';
+import {
+  newMutationId,
+  NoResponse,
+  RequestRefused,
+  retryWrite,
+  type RegionClient,
+  type RetryOutcome,
+} from '@atoll/client';
+import { retryRead } from '@atoll/client/internal';
 import type { EntityRead, EntityRef, Json, WriteResult } from '@atoll/api/types.js';
 import type { OperationLine, Part } from '../history/history-line.js';
 import {

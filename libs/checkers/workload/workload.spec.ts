@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { NoResponse } from '@atoll/client/errors.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { NoResponse, type RegionClient } from '@atoll/client';
 import type { BatchChange, BatchOutcome, FieldOperation } from '@atoll/api/types.js';
 import { openRecorder } from '../history/history-recorder.js';
 import { changeInBatch } from './batch.js';

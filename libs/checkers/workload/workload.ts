@@ -1,7 +1,5 @@
-import { NoResponse } from '@atoll/client/errors.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { NoResponse, type RegionClient, type RetryOutcome } from '@atoll/client';
 import type { EntityRef, FieldOperation, Json } from '@atoll/api/types.js';
-import type { RetryOutcome } from '@atoll/client/retry.js';
 import { entryField, type OperationLine, type Outcome, type Part } from '../history/history-line.js';
 import type { HistoryRecorder } from '../history/history-recorder.js';
 

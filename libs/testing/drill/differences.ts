@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import type { RegionClient } from '@atoll/client';
-import { shownEverywhere } from '@atoll/client/convergence.js';
+import { shownEverywhere } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 

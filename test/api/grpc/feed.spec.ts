@@ -2,9 +2,7 @@ import { credentials, loadPackageDefinition, type ClientReadableStream } from '@
 import { loadSync } from '@grpc/proto-loader';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { atollLoaderOptions, atollProtoPaths } from '@atoll/region/grpc/grpc-server.js';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { addWinsMap, lastWriterWins } from '@atoll/schema/policies.js';
+import { addWinsMap, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 

@@ -1,12 +1,10 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
+import { newMutationId } from '@atoll/client';
+import { boundedCounter, counter, custom, defineAtoll, entity, minRegister } from '@atoll/schema';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import type { Components } from '@atoll/engine/region/build-components.js';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { boundedCounter, counter, custom, minRegister } from '@atoll/schema/policies.js';
 import { feedClientsMax, pageSizeMax } from '@atoll/api/limits.js';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { invalidRequests, type InvalidRequest } from '../invalid-requests.js';

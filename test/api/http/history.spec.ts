@@ -1,7 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { boundedCounter, counter, lastWriterWins } from '@atoll/schema/policies.js';
+import { boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';

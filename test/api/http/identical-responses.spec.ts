@@ -1,8 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { lastWriterWins } from '@atoll/schema/policies.js';
+import { defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { openFeed } from '../feed-client.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest, type TestResponse } from '../http-client.js';

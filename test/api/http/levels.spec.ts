@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
-import { incompleteWrite } from '@atoll/client/errors.js';
+import { createRegionClient, incompleteWrite, type RegionClient } from '@atoll/client';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';

@@ -1,5 +1,5 @@
 import { Agent, request as sendHttp } from 'node:http';
-import { connectAtoll, newMutationId } from '@atoll/client/index.js';
+import { connectAtoll, newMutationId } from '@atoll/client';
 import { GrpcTestClient } from '../../api/grpc-client.js';
 import { serveContender } from '../contender.js';
 import { documentId, documentLoad } from './documents.js';

@@ -1,17 +1,17 @@
 import { z } from 'zod';
 import type { FieldOperation } from '@atoll/engine/ports/service.js';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
 import {
   addWinsMap,
   addWinsSet,
   counter,
+  defineAtoll,
+  entity,
   flag,
   lastWriterWins,
   maxRegister,
   multiValue,
   text,
-} from '@atoll/schema/policies.js';
+} from '@atoll/schema';
 
 const bodies = z.string().max(4096);
 

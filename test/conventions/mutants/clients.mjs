@@ -203,7 +203,7 @@ export const clientMutants = [
   {
     name: 'cli: all strong shards are handed over although a region is out of contact',
     rule: 'cli',
-    file: 'libs/client/hand-over-all.ts',
+    file: 'libs/client/admin/hand-over-all.ts',
     find: 'if (contact.length > 0) {',
     replace: 'if (contact.length > 100) {',
     caughtBy: unit('apps/cli/commands/commands.spec.ts', 'hands over all strong shards'),

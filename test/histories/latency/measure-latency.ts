@@ -1,7 +1,6 @@
-import { handOver } from '@atoll/client/admin.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import type { CallOptions, RegionClient, WriteOptions } from '@atoll/client/region-client.js';
-import { retryRead } from '@atoll/client/retry.js';
+import { newMutationId, type CallOptions, type RegionClient, type WriteOptions } from '@atoll/client';
+import { handOver } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
 import { delayBetween, type DelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import { percentilesOf, type Percentiles } from '../../bench/statistics.js';
 import type { FaultHarness } from '../../integration/faults/fault-harness.js';

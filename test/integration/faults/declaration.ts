@@ -1,7 +1,5 @@
 import tour from '@atoll/demo/tour/atoll.config.js';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { boundedCounter } from '@atoll/schema/policies.js';
+import { boundedCounter, defineAtoll, entity } from '@atoll/schema';
 
 const { payment: _strong, ...eventual } = tour.entities;
 

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { readLinks, readQuarantine, readTopology } from '@atoll/client/admin.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/region-client.js';
+import { createRegionClient, type RegionClient } from '@atoll/client';
+import { readLinks, readQuarantine, readTopology } from '@atoll/client/admin';
 import { healAll, pairsOf } from '@atoll/devstack/links.js';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { build } from '../../build.js';

@@ -1,10 +1,14 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, inject, it } from 'vitest';
-import { handOver, readTopology } from '@atoll/client/admin.js';
-import { incompleteWrite, RequestRefused } from '@atoll/client/errors.js';
-import { followRedirects } from '@atoll/client/follow-redirects.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import type { CallOptions, RegionClient, WriteOptions } from '@atoll/client/region-client.js';
-import { retryRead } from '@atoll/client/retry.js';
+import {
+  incompleteWrite,
+  newMutationId,
+  RequestRefused,
+  type CallOptions,
+  type RegionClient,
+  type WriteOptions,
+} from '@atoll/client';
+import { handOver, readTopology } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
 import type { EntityRef } from '@atoll/api/types.js';
 import { cutBetween, healAll } from '@atoll/devstack/links.js';
 import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
@@ -199,8 +203,13 @@ describe('levels on real regions with real delays', () => {
       const error = await errorOf(writeIn('us', entity, options));
       expect(incompleteWrite(error)).toMatchObject({ confirmed: ['eu'], unconfirmed: ['ap'] });
       const redirected = { consistency: 'bounded;max=1500ms;else=redirect', maxWaitMillis: 2_000 };
-      const following = followRedirects(harness.client('us'), [harness.client('eu'), harness.client('ap')]);
-      await until(async () => (await following.read(entity, redirected)).region === 'eu');
+      const readInUs = () =>
+        harness
+          .client('us')
+          .read(entity, redirected)
+          .catch((error: unknown) => error);
+      await expect.poll(readInUs).toMatchObject({ code: 'read_redirected', problem: { regions: ['eu'] } });
+      expect((await harness.client('eu').read(entity, redirected)).region).toBe('eu');
       await healAll(harness.stack);
       const again = await writeIn('us', entity, { ...options, maxWaitMillis: 20_000 });
       expect(again).toMatchObject({ replayed: true, confirmed: ['ap', 'eu'] });

@@ -1,7 +1,6 @@
 import pg from 'pg';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { awaitConvergence } from '@atoll/client/convergence.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
+import { awaitConvergence, newMutationId } from '@atoll/client';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';

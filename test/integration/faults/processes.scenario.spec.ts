@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { readTopology } from '@atoll/client/admin.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
+import { newMutationId } from '@atoll/client';
+import { readTopology } from '@atoll/client/admin';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import { seeded } from '../../histories/seeded.js';
 import { sized } from '../../scenario-size.js';

@@ -1,6 +1,4 @@
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
-import { retryWrite } from '@atoll/client/retry.js';
+import { awaitConvergence, newMutationId, retryWrite, type RegionClient } from '@atoll/client';
 import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { checkRun } from '@atoll/checkers/history/check-run.js';
 import type { RunResult } from '@atoll/checkers/history/run-result.js';
@@ -15,7 +13,6 @@ import { paceOf } from '@atoll/checkers/workload/progress.js';
 import { readRetailFile } from '@atoll/checkers/workload/retail-file.js';
 import { commandsOf } from '@atoll/checkers/workload/retail-plan.js';
 import { createWorkload, recordWrite, partOf, type Workload } from '@atoll/checkers/workload/workload.js';
-import { awaitConvergence } from '@atoll/client/convergence.js';
 import { readBefore } from '@atoll/demo/tour/replay-step.js';
 import { retailFileDefault } from '@atoll/demo/tour/tour-files.js';
 import type { FaultHarness } from './fault-harness.js';

@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import type { EntityRef } from '@atoll/api/types.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import { awaitConvergence } from '@atoll/client/convergence.js';
+import { awaitConvergence, newMutationId } from '@atoll/client';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';

@@ -1,7 +1,5 @@
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { counter, lastWriterWins, orderedStatus } from '@atoll/schema/policies.js';
+import { counter, defineAtoll, entity, lastWriterWins, orderedStatus } from '@atoll/schema';
 
 const inTheFuture = z.int().refine((millis) => millis > Date.now(), 'an appointment must lie in the future');
 

@@ -1,6 +1,4 @@
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { addWinsSet } from '@atoll/schema/policies.js';
+import { addWinsSet, defineAtoll, entity } from '@atoll/schema';
 import { fields } from './first.js';
 
 export default defineAtoll({

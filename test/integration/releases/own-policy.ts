@@ -1,6 +1,4 @@
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { custom } from '@atoll/schema/policies.js';
+import { custom, defineAtoll, entity } from '@atoll/schema';
 import { fields } from './first.js';
 
 const rounds = custom({

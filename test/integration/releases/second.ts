@@ -1,7 +1,5 @@
 import { z } from 'zod';
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { addWinsSet, counter, lastWriterWins, orderedStatus } from '@atoll/schema/policies.js';
+import { addWinsSet, counter, defineAtoll, entity, lastWriterWins, orderedStatus } from '@atoll/schema';
 import { fields } from './first.js';
 
 /** A new field, a new status, a new enum value, and a new type. */

@@ -1,6 +1,4 @@
-import { defineAtoll } from '@atoll/schema/define-atoll.js';
-import { entity } from '@atoll/schema/entity.js';
-import { counter, growOnlyCounter, lastWriterWins } from '@atoll/schema/policies.js';
+import { counter, defineAtoll, entity, growOnlyCounter, lastWriterWins } from '@atoll/schema';
 
 export default defineAtoll({
   entities: {

@@ -3,15 +3,14 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { newMutationId, RequestRefused } from '@atoll/client';
 import {
   handOver,
   moveType,
   readMembers,
   type MembershipChangeResult,
   type TypeMoveResult,
-} from '@atoll/client/admin.js';
-import { RequestRefused } from '@atoll/client/errors.js';
-import { newMutationId } from '@atoll/client/mutation-id.js';
+} from '@atoll/client/admin';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import { compiledModule, repositoryRoot } from '../../paths.js';

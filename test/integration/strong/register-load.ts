@@ -1,6 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { newMutationId } from '@atoll/client/mutation-id.js';
-import type { RegionClient } from '@atoll/client/region-client.js';
+import { newMutationId, type RegionClient } from '@atoll/client';
 import { isLinearizable, type RegisterOperation } from '../../simulation/checks/linearizable.js';
 import { until } from '../until.js';
 

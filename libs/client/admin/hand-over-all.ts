@@ -1,5 +1,5 @@
-import { handOver, readMembers, readTopology, type AdminClient, type HandoverResult } from './admin.js';
-import { NoResponse } from './errors.js';
+import { handOver, readMembers, readTopology, type AdminClient, type HandoverResult } from './operations.js';
+import { NoResponse } from '../errors.js';
 import { findProblems } from './health.js';
 
 /**

@@ -14,8 +14,8 @@ import type {
   TopologyResponse,
   TypesResponse,
 } from '@atoll/api/admin-responses.js';
-import { NoResponse, RequestRefused } from './errors.js';
-import type { RegionClient } from './region-client.js';
+import { NoResponse, RequestRefused } from '../errors.js';
+import type { RegionClient } from '../region-client.js';
 
 /** The operators' API under /v1/admin. Changes are dry runs if `dryRun` is true. */
 

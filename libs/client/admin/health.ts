@@ -1,5 +1,5 @@
-import { readLinks, readTopology, type AdminClient, type LinkInfo, type Topology } from './admin.js';
-import { NoResponse } from './errors.js';
+import { readLinks, readTopology, type AdminClient, type LinkInfo, type Topology } from './operations.js';
+import { NoResponse } from '../errors.js';
 
 /** A region that has sent no heartbeat for this time is out of contact. Heartbeats are sent every 250 ms. */
 const silenceMillisMax = 3_000;
