@@ -1,8 +1,8 @@
 import { it } from 'vitest';
 
 /**
- * Suites named `*.scenario.spec.ts` have two sizes. `npm test` runs the short one: fewer entities, one fault of each
- * kind. `npm run test:scenarios` runs the full one, which also has further tests.
+ * Suites named `*.scenario.spec.ts` have two sizes with the same tests. The full size, which `npm run test:scenarios` runs, only has
+ * larger numbers: more entities, more faults, longer runs.
  */
 export const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 

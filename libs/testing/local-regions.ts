@@ -5,10 +5,9 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { findStack } from '@atoll/devstack/control.js';
-import { delayBetween, loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
-import { fromClients } from '@atoll/devstack/faults/region-link.js';
+import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
-import { cutBetween, linksBetween, requireRegions } from '@atoll/devstack/links.js';
+import { stackFaults } from '@atoll/devstack/stack-faults.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
 import { attachRegions } from '@atoll/devstack/regions/region-controls.js';
 import { atollProgram } from './atoll-program.js';
@@ -38,41 +37,14 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
   // Until `stop`, the program does not keep this process running.
   program.unref();
   for (const stream of [program.stdin, program.stderr] as unknown as Socket[]) stream.unref();
-  const services = attachRegions(stack);
   const delays = loadDelayMatrix(settings.latency);
   const urlsAt = (port: 'http' | 'clients'): Readonly<Record<string, string>> =>
     Object.fromEntries(stack.regions.map(({ region, ports }) => [region, `http://127.0.0.1:${ports[port]}`]));
-  const healRegion = async (region: string): Promise<void> => {
-    await stack.link(fromClients, region).heal();
-    for (const { link } of linksBetween(stack, region, undefined)) {
-      await link.heal();
-      await link.setDelay(delayBetween(delays, link.from, link.to));
-      await link.setBandwidth(undefined);
-    }
-  };
   return {
     urls: urlsAt('http'),
     clientUrls: urlsAt('clients'),
     controls: {
-      cut: (region, from) => cutBetween(stack, region, from),
-      async cutClients(region) {
-        requireRegions(stack, region);
-        await stack.link(fromClients, region).cut();
-      },
-      async slow(region, { delayMillis = 0, bytesPerSecond }) {
-        for (const { link } of linksBetween(stack, region, undefined)) {
-          const { oneWayMillis, jitterMillis } = delayBetween(delays, link.from, link.to);
-          await link.setDelay({ oneWayMillis: oneWayMillis + delayMillis, jitterMillis });
-          await link.setBandwidth(bytesPerSecond);
-        }
-      },
-      async heal(region) {
-        for (const one of region === undefined ? settings.regions : [region]) await healRegion(one);
-      },
-      kill: (region, server) => (server === undefined ? services.kill(region) : stack.kill(region, server)),
-      pause: services.pause,
-      start: (region, server) =>
-        server === undefined ? services.start(region) : stack.start(region, server),
+      ...stackFaults(stack, attachRegions(stack), () => delays),
       ...databaseFaultsBy((fault, region) => stack[fault](region)),
       async stop() {
         program.ref();

@@ -13,30 +13,28 @@ import { joinRegion, removeRegion } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';
-import { build } from '../build.js';
 import { repositoryRoot } from '../paths.js';
 import { itInFullSize } from '../scenario-size.js';
 import { ConsoleBrowser, notReachedByTab, tooWide, violations } from './console-browser.js';
-import { RunningRegions } from './running-regions.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
 const names = ['us', 'eu', 'ap'];
 const buildMillisMax = 300_000;
 
-let regions: RunningRegions;
+let regions: FaultHarness;
 let links: StackLinks;
 let server: ConsoleServer;
 const browser = new ConsoleBrowser();
 beforeAll(async () => {
-  await build();
-  regions = await RunningRegions.start(inject('devStack'), names, { ATOLL_CONFIG: tourDeclaration });
+  regions = await openFaultHarness(inject('devStack'), { regions: names, declaration: tourDeclaration });
   links = new StackLinks(regions.stack, { leaseMillis: 500 });
-  const addresses = names.map((region) => ({ region, url: regions.at(region).http }));
+  const addresses = names.map((region) => ({ region, url: regions.url(region) }));
   server = await serveConsole({ port: 0, regions: addresses, links });
 }, buildMillisMax);
 afterAll(async () => {
   await browser.close();
   await server?.close();
-  await regions?.stop();
+  await regions?.close();
 });
 
 let page: Page;
@@ -69,7 +67,7 @@ async function shownIn(region: string): Promise<Readonly<Record<string, string>>
 async function valuesOf(type: string): Promise<readonly (JsonObject | undefined)[]> {
   return Promise.all(
     names.map(async (region) => {
-      const { body } = await sendRequest(regions.at(region).http, {
+      const { body } = await sendRequest(regions.url(region), {
         method: 'GET',
         url: `/v1/entities/${type}`,
       });
@@ -88,7 +86,7 @@ async function serveOther(respond: RequestListener): Promise<string> {
 
 /** A console for deployed regions, until the end of the test. @param instead other addresses for some regions */
 async function serveDeployed(instead: Readonly<Record<string, string>> = {}): Promise<ConsoleServer> {
-  const addresses = names.map((region) => ({ region, url: instead[region] ?? regions.at(region).http }));
+  const addresses = names.map((region) => ({ region, url: instead[region] ?? regions.url(region) }));
   const deployed = await serveConsole({ port: 0, regions: addresses });
   onTestFinished(() => deployed.close());
   return deployed;
@@ -336,7 +334,7 @@ describe('Entities', () => {
   itInFullSize('finds entities by the beginning of their id, by keyboard', async () => {
     const url = '/v1/entities/profile/';
     for (const id of ['ada-1', 'ada-2', 'ben']) {
-      await sendRequest(regions.at('us').http, {
+      await sendRequest(regions.url('us'), {
         method: 'PATCH',
         url: `${url}${id}`,
         body: '{"city":"Rome"}',
@@ -360,7 +358,7 @@ describe('Entities', () => {
     const operations = [{ field: 'tags', op: 'add', element: long }];
     const url = `/v1/entities/article/${encodeURIComponent(id)}/changes`;
     const body = JSON.stringify({ operations, note: markup });
-    expect(await sendRequest(regions.at('us').http, { method: 'POST', url, body })).toMatchObject({
+    expect(await sendRequest(regions.url('us'), { method: 'POST', url, body })).toMatchObject({
       status: 200,
     });
     await page.setViewportSize({ width: 390, height: 844 });
@@ -380,12 +378,12 @@ describe('Entities', () => {
   });
 
   itInFullSize('no longer calls an entity equal when the console has ended', async () => {
-    await sendRequest(regions.at('us').http, {
+    await sendRequest(regions.url('us'), {
       method: 'PATCH',
       url: '/v1/entities/profile/left',
       body: '{"city":"Rome"}',
     });
-    const addresses = names.map((region) => ({ region, url: regions.at(region).http }));
+    const addresses = names.map((region) => ({ region, url: regions.url(region) }));
     const ending = await serveConsole({ port: 0, regions: addresses });
     try {
       await page.goto(`${ending.url}/entities/profile/left`);
@@ -400,10 +398,10 @@ describe('Entities', () => {
 describe('the form of an entity', () => {
   it('changes a field with the version that was read, and adds a note', async () => {
     const read = (region: string) =>
-      sendRequest(regions.at(region).http, { method: 'GET', url: '/v1/entities/cart/changed-by-form' });
+      sendRequest(regions.url(region), { method: 'GET', url: '/v1/entities/cart/changed-by-form' });
     const body = '{"operations":[{"field":"lines","op":"at","key":"cup","then":{"op":"increment","by":1}}]}';
     const url = '/v1/entities/cart/changed-by-form/changes';
-    await sendRequest(regions.at('us').http, { method: 'POST', url, body });
+    await sendRequest(regions.url('us'), { method: 'POST', url, body });
     await page.goto(`${server.url}/entities/cart/changed-by-form`);
     await page.getByRole('button', { name: 'Change…' }).click();
     const form = page.getByRole('dialog');
@@ -524,7 +522,7 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
 describe('Regions', () => {
   itInFullSize('moves the leaders of strong shards, after it has shown what would change', async () => {
     const leaders = async (): Promise<readonly unknown[]> => {
-      const { body } = await sendRequest(regions.at('us').http, { method: 'GET', url: '/v1/admin/members' });
+      const { body } = await sendRequest(regions.url('us'), { method: 'GET', url: '/v1/admin/members' });
       return [
         ...new Set((body.shards as readonly { readonly leader: unknown }[]).map(({ leader }) => leader)),
       ];
@@ -603,7 +601,7 @@ describe('Regions', () => {
   itInFullSize('fits a phone, and shows the others while one region does not answer', async () => {
     const addresses = names.map((region) => ({
       region,
-      url: region === 'ap' ? 'http://127.0.0.1:1' : regions.at(region).http,
+      url: region === 'ap' ? 'http://127.0.0.1:1' : regions.url(region),
     }));
     const partial = await serveConsole({ port: 0, regions: addresses, links });
     try {
@@ -614,7 +612,7 @@ describe('Regions', () => {
       expect(await tooWide(page)).toEqual([]);
       expect(await violations(page)).toEqual([]);
 
-      const { body } = await sendRequest(regions.at('us').http, {
+      const { body } = await sendRequest(regions.url('us'), {
         method: 'GET',
         url: '/v1/entities/cart?limit=1',
       });
@@ -638,7 +636,7 @@ async function changeApart(
   await links.change({ isCut: true });
   for (const [region, type, id, field, value] of changes) {
     const url = `/v1/entities/${type}/${id}`;
-    const { http } = regions.at(region);
+    const http = regions.url(region);
     const { status } = await sendRequest(http, {
       method: 'PATCH',
       url,
@@ -653,7 +651,7 @@ async function changeApart(
 /** The number of conflicts that a region lists for an entity as unresolved. */
 async function countOpen(region: string, type: string, id: string): Promise<number> {
   const url = `/v1/conflicts?unresolved=true&type=${type}&id=${id}`;
-  return (await sendRequest(regions.at(region).http, { method: 'GET', url })).body.conflicts.length;
+  return (await sendRequest(regions.url(region), { method: 'GET', url })).body.conflicts.length;
 }
 
 describe('Conflicts', () => {
@@ -690,14 +688,14 @@ describe('Conflicts', () => {
 
   itInFullSize('brings back what a delete removed, and keeps the edit', async () => {
     const url = '/v1/entities/profile/conflicts-ada';
-    const us = regions.at('us').http;
+    const us = regions.url('us');
     await sendRequest(us, { method: 'PATCH', url, body: '{"name":"Ada","city":"Rome"}' });
     await expect
-      .poll(async () => (await sendRequest(regions.at('eu').http, { method: 'GET', url })).status)
+      .poll(async () => (await sendRequest(regions.url('eu'), { method: 'GET', url })).status)
       .toBe(200);
     await links.change({ isCut: true });
     await sendRequest(us, { method: 'DELETE', url });
-    await sendRequest(regions.at('eu').http, { method: 'PATCH', url, body: '{"city":"Turin"}' });
+    await sendRequest(regions.url('eu'), { method: 'PATCH', url, body: '{"city":"Turin"}' });
     await links.change({ isCut: false });
     await expect.poll(() => countOpen('us', 'profile', 'conflicts-ada')).toBe(1);
     await page.goto(`${server.url}/conflicts`);
@@ -706,7 +704,7 @@ describe('Conflicts', () => {
     await page.getByRole('button', { name: 'Bring back what was deleted' }).click();
     await page.getByText('Decided: city Turin, name Ada.').waitFor();
     for (const region of names) {
-      const read = () => sendRequest(regions.at(region).http, { method: 'GET', url });
+      const read = () => sendRequest(regions.url(region), { method: 'GET', url });
       await expect
         .poll(async () => (await read()).body)
         .toMatchObject({ value: { name: 'Ada', city: 'Turin' }, conflicts: [] });
@@ -734,7 +732,7 @@ describe('Conflicts', () => {
     await page.getByText('Now SPRING').nth(1).waitFor();
     const couponOf = async (id: string) => {
       const read = (region: string) =>
-        sendRequest(regions.at(region).http, { method: 'GET', url: `/v1/entities/cart/${id}` });
+        sendRequest(regions.url(region), { method: 'GET', url: `/v1/entities/cart/${id}` });
       return Promise.all(names.map(async (region) => (await read(region)).body.value.coupon as string));
     };
     await expect.poll(() => couponOf('coupon-1')).toEqual(names.map(() => 'SPRING'));
@@ -772,7 +770,7 @@ describe('Conflicts', () => {
 
 async function slotsOf(id: string): Promise<readonly unknown[]> {
   const read = (region: string) =>
-    sendRequest(regions.at(region).http, { method: 'GET', url: `/v1/entities/meeting/${id}` });
+    sendRequest(regions.url(region), { method: 'GET', url: `/v1/entities/meeting/${id}` });
   return Promise.all(names.map(async (region) => (await read(region)).body.value.slot as unknown));
 }
 
@@ -780,7 +778,7 @@ async function slotsOf(id: string): Promise<readonly unknown[]> {
 itInFullSize(
   'shows a region that has stopped with the command to run, then the events that it lacks, then that it was removed',
   async () => {
-    const at = (region: string) => createRegionClient({ region, url: regions.at(region).http });
+    const at = (region: string) => createRegionClient({ region, url: regions.url(region) });
     await at('us').change(
       { type: 'cart', id: 'to-fetch' },
       { operations: [{ field: 'coupon', op: 'set', value: 'A' }] },
@@ -789,6 +787,7 @@ itInFullSize(
     await page.setViewportSize({ width: 390, height: 844 });
     await page.goto(`${server.url}/regions`);
     await regions.replaceDatabase('ap');
+    await regions.restart('ap');
     await page.getByRole('heading', { name: 'ap is not ready' }).waitFor();
     await page.getByText(/^Region 'ap' has stopped: .* run: atoll region join ap$/).waitFor();
     expect(await tooWide(page)).toEqual([]);
@@ -806,7 +805,7 @@ itInFullSize(
     }
     await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
 
-    await regions.at('ap').stop();
+    await regions.shutDown('ap');
     await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
     for (const region of ['us', 'eu'])
       await expect

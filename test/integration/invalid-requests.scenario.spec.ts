@@ -5,7 +5,8 @@ import { GrpcTestClient } from '../api/grpc-client.js';
 import { sendRequest, stateOf } from '../api/http-client.js';
 import { sized } from '../scenario-size.js';
 import { asGrpcRequest } from '../api/as-grpc-request.js';
-import { RunningRegions } from './running-regions.js';
+import { compiledModule } from '../paths.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { until } from './until.js';
 
 const types = ['cart', 'record'];
@@ -15,7 +16,7 @@ const requests = sized({
   full: invalidRequests,
 });
 
-let regions: RunningRegions;
+let regions: FaultHarness;
 let us: string;
 let eu: string;
 let grpc: GrpcTestClient;
@@ -31,17 +32,20 @@ const stateEverywhere = async (): Promise<readonly string[]> => [
 ];
 
 beforeAll(async () => {
-  regions = await RunningRegions.start(inject('devStack'), ['us', 'eu']);
-  us = regions.at('us').http;
-  eu = regions.at('eu').http;
-  grpc = new GrpcTestClient(regions.at('us').grpc);
+  regions = await openFaultHarness(inject('devStack'), {
+    regions: ['us', 'eu'],
+    declaration: compiledModule('api/declaration.js'),
+  });
+  us = regions.url('us');
+  eu = regions.url('eu');
+  grpc = new GrpcTestClient(regions.service('us').grpcAddress);
   const { body } = await patch(us, '/v1/entities/cart/bad', { coupon: 'START' });
   const headers = { 'atoll-session': body.session };
   await sendRequest(eu, { method: 'GET', url: '/v1/entities/cart/bad', headers });
 });
 afterAll(async () => {
   grpc?.close();
-  await regions?.stop();
+  await regions?.close();
 });
 beforeEach(async () => {
   before = await stateEverywhere();
@@ -50,7 +54,7 @@ beforeEach(async () => {
 describe('an invalid request gets a typed error and changes nothing:', () => {
   afterEach(async () => {
     expect(await stateEverywhere()).toEqual(before);
-    expect(regions.logLines.filter((line) => line.includes('"level":"error"'))).toEqual([]);
+    expect(regions.logLines().filter((line) => line.includes('"level":"error"'))).toEqual([]);
   });
 
   it.each(requests)('$name ($code)', async (bad) => {
@@ -95,11 +99,10 @@ describe('a request that conflicts with stored state is rejected:', () => {
   });
 
   it('a write to a field with siblings without the observed version', async () => {
-    const [out, back] = [regions.stack.link('us', 'eu'), regions.stack.link('eu', 'us')];
-    await Promise.all([out.cut('both'), back.cut('both')]);
+    await regions.cut('us', 'eu');
     await patch(us, '/v1/entities/cart/siblings', { slot: 'noon' });
     await patch(eu, '/v1/entities/cart/siblings', { slot: 'one' });
-    await Promise.all([out.heal(), back.heal()]);
+    await regions.heal();
     const read = async (base: string) =>
       (await sendRequest(base, { method: 'GET', url: '/v1/entities/cart/siblings' })).body;
     for (const base of [us, eu]) {

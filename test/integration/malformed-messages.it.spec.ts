@@ -1,11 +1,15 @@
-import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import { createRegionClient, newMutationId, type RegionClient } from '@atoll/client';
-import { repositoryRoot } from '../conventions/repository.js';
-import { RunningRegions } from './running-regions.js';
+import { GrpcPeers } from '@atoll/adapters/grpc/grpc-peers.js';
+import { CallAuthenticator, type CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
+import { startPeerServer } from '@atoll/adapters/grpc/peer-service.js';
+import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
+import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
+import { compiledModule } from '../paths.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
-/* eu has a valid key and sends what no release sends. An unhandled error in another region fails the run. */
+/* eu has a valid key and sends what no release sends. `close` fails if a process has crashed. */
 
 const names = ['us', 'eu', 'ap'];
 const shards = 16;
@@ -13,14 +17,36 @@ const types = new Map([
   ['payment', {}],
   ['basket', {}],
 ]);
-let regions: RunningRegions;
+let regions: FaultHarness;
 
 beforeAll(async () => {
-  regions = await RunningRegions.start(inject('devStack'), names, {
-    ATOLL_CONFIG: join(repositoryRoot, 'test/integration/strong/declaration.ts'),
+  regions = await openFaultHarness(inject('devStack'), {
+    regions: names,
+    declaration: compiledModule('integration/strong/declaration.js'),
   });
 });
-afterAll(() => regions?.stop());
+afterAll(() => regions?.close());
+
+function secretsOfEu(): CallSecrets {
+  const bytesOf = (base64 = ''): Buffer => Buffer.from(base64, 'base64');
+  const publicKeys = new Map(names.map((region) => [region, [bytesOf(regions.keys[region]?.public)]]));
+  const signingKey = bytesOf(regions.keys['eu']?.signing);
+  return { regions: sharedSecrets({ signingKey, publicKeys }), processes: [] };
+}
+
+/** Stops eu, and puts another server with its key in its place. */
+async function impersonateEu(handlers: PeerHandlers): ReturnType<typeof startPeerServer> {
+  await regions.shutDown('eu');
+  const ignore = (): void => undefined;
+  return startPeerServer(regions.service('eu').grpcAddress, {
+    region: 'eu',
+    handlers,
+    onHeartbeat: ignore,
+    onAck: ignore,
+    onNotification: ignore,
+    calls: new CallAuthenticator('eu', secretsOfEu),
+  });
+}
 
 const idIn = (type: string, shard: number): string =>
   Array.from({ length: 1_000 }, (_, index) => `e${index}`).find(
@@ -30,7 +56,7 @@ const idIn = (type: string, shard: number): string =>
 /** A change of each shard is made in one region and read in another. */
 async function expectWorking(from: string, to: string): Promise<void> {
   const [writer, reader] = [from, to].map((region) =>
-    createRegionClient({ region, url: regions.at(region).http }),
+    createRegionClient({ region, url: regions.url(region) }),
   ) as [RegionClient, RegionClient];
   const maxWaitMillis = 30_000;
   const writeAndRead = async (shard: number): Promise<void> => {
@@ -88,7 +114,8 @@ describe('with the key of another region', () => {
       { kind: 'read', mayForward: true, reads: [{ shard: 0, entities: [command.entity] }] },
     ];
     for (const to of ['us', 'ap']) {
-      const eu = regions.callerAs('eu', to);
+      const endpoints = new Map([[to, [regions.service(to).grpcAddress]]]);
+      const eu = new GrpcPeers({ region: 'eu', endpoints, secrets: secretsOfEu });
       for (const request of requests) {
         const response = await eu.request(to, Buffer.from(JSON.stringify(request)), 10_000);
         expect(JSON.parse(Buffer.from(response).toString())).toMatchObject({
@@ -107,7 +134,7 @@ describe('with the key of another region', () => {
   it('no response ends a process', async () => {
     const malformed = (): Promise<never> => Promise.resolve(Buffer.from('{"kind":"promised"}') as never);
     let requests = 0;
-    const end = await regions.impersonate('eu', {
+    const impostor = await impersonateEu({
       fetch: malformed,
       cursors: malformed,
       grantEscrow: malformed,
@@ -117,8 +144,8 @@ describe('with the key of another region', () => {
     });
     await expectWorking('us', 'ap');
     await expect.poll(() => requests).toBeGreaterThan(0);
-    await end();
-    await regions.ready('eu');
+    impostor.close();
+    await regions.start('eu');
     await expectWorking('eu', 'us');
   });
 
@@ -126,6 +153,6 @@ describe('with the key of another region', () => {
     await regions.restart('us');
     await regions.ready('us');
     await expectWorking('us', 'ap');
-    expect(regions.logLines.filter((line) => line.includes('unexpected error'))).toEqual([]);
+    expect(regions.logLines().filter((line) => line.includes('unexpected error'))).toEqual([]);
   });
 });

@@ -2,24 +2,28 @@ import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { createRegionClient, type RegionClient } from '@atoll/client';
 import { joinRegion, readTopology } from '@atoll/client/admin';
 import type {} from './global-setup.js';
-import { RunningRegions } from './running-regions.js';
+import { compiledModule } from '../paths.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { until } from './until.js';
 
-let suite: RunningRegions;
+let suite: FaultHarness;
 
 beforeAll(async () => {
-  suite = await RunningRegions.start(inject('devStack'), ['us', 'eu']);
+  suite = await openFaultHarness(inject('devStack'), {
+    regions: ['us', 'eu'],
+    declaration: compiledModule('api/declaration.js'),
+  });
 });
-afterAll(() => suite?.stop());
+afterAll(() => suite?.close());
 
 const cart = { type: 'cart', id: '1' };
-const at = (region: string): RegionClient => createRegionClient({ region, url: suite.at(region).http });
+const at = (region: string): RegionClient => createRegionClient({ region, url: suite.url(region) });
 const addView = (region: string, mutationId: string) =>
   at(region).change(cart, { operations: [{ field: 'views', op: 'increment', by: 1 }] }, { mutationId });
 const views = async (region: string): Promise<unknown> => (await at(region).read(cart)).value?.['views'];
 
 async function health(region: string): Promise<{ status: number; code?: string; detail?: string }> {
-  const response = await fetch(new URL('/readyz', suite.at(region).http));
+  const response = await fetch(new URL('/readyz', suite.url(region)));
   return { status: response.status, ...((await response.json()) as object) };
 }
 
@@ -28,6 +32,7 @@ it('a region with an empty database stops, and after one command has its data ag
   await until(async () => (await views('eu')) === 1);
 
   await suite.replaceDatabase('us');
+  await suite.restart('us');
   await until(async () => (await health('us')).code === 'database_replaced');
   await expect(views('us')).rejects.toMatchObject({ code: 'database_replaced' });
   expect((await health('us')).detail).toContain('atoll region join us');

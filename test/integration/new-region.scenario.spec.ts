@@ -4,10 +4,12 @@ import { startStack, type OwnedDevStack, type StackDescriptor } from '@atoll/dev
 import { isFullSize, sized } from '../scenario-size.js';
 import type {} from './global-setup.js';
 import { execute } from './own-database.js';
+import { until } from './until.js';
 import { metricOf, RecordedLoad } from './recorded-load.js';
-import { RunningRegions } from './running-regions.js';
+import { compiledModule } from '../paths.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
-const environment = { ATOLL_CONFIG: new URL('../histories/declaration.ts', import.meta.url).pathname };
+const declaration = compiledModule('histories/declaration.js');
 const three = ['us', 'eu', 'ap'];
 const fourth = 'sa';
 const millisMax = 300_000;
@@ -22,7 +24,7 @@ const pages = Array.from({ length: sized({ short: 2, full: 20 }) }, (_, page) =>
 
 let ownStack: OwnedDevStack | undefined;
 let stack: StackDescriptor;
-let suite: RunningRegions;
+let suite: FaultHarness;
 let load: RecordedLoad;
 
 // The shared stack has three regions. The full size uses their servers, and starts those of a fourth.
@@ -35,15 +37,21 @@ beforeAll(async () => {
 }, millisMax);
 afterEach(async () => {
   await load?.stop();
-  await suite?.stop();
+  await suite?.close();
 }, millisMax);
 afterAll(() => ownStack?.stop());
 
-const clientOf = (region: string): RegionClient => createRegionClient({ region, url: suite.at(region).http });
+const clientOf = (region: string): RegionClient => createRegionClient({ region, url: suite.url(region) });
 
 /** Starts a new system, creates entities in all of its regions, and starts their clients. */
-async function startUnderLoad(regions: readonly string[], later: readonly string[] = []): Promise<void> {
-  suite = await RunningRegions.start(stack, [...regions, ...later], environment, later);
+async function startUnderLoad(regions: readonly string[], members = regions): Promise<void> {
+  const all = stack.regions.map(({ region }) => region);
+  suite = await openFaultHarness(stack, {
+    regions: all,
+    members,
+    later: all.filter((region) => !regions.includes(region)),
+    declaration,
+  });
   const operations = [{ field: 'count', op: 'increment', by: 1 }];
   for (const [index, ids] of pages.entries()) {
     const region = regions[index % regions.length]!;
@@ -55,9 +63,25 @@ async function startUnderLoad(regions: readonly string[], later: readonly string
   await load.untilAllSucceed();
 }
 
+/** Starts a further region. If the settings of the others do not name it yet, they are restarted, one after another. */
+async function add(region: string, copyOf?: string): Promise<void> {
+  if (copyOf !== undefined) await suite.replaceDatabase(region, copyOf);
+  const members = suite.regions.slice(0, suite.regions.indexOf(region) + 1);
+  for (const other of members.slice(0, -1)) {
+    if (suite.environmentOf(other)['ATOLL_PEERS']?.includes(`${region}=`)) continue;
+    await suite.restart(other, { members });
+    await suite.ready(other);
+  }
+  if (copyOf === undefined) return suite.restart(region, { members });
+  // A region refuses a copy whose leases have not expired.
+  const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
+  await until(async () => (await execute(suite.databaseUrl(region), leases)).length === 0);
+  await suite.restart(region, { members, environment: { ATOLL_COPY_OF: copyOf } });
+}
+
 /** Adds a region, and reads the existing entities in it from its first moment: it refuses until it has all of them. */
 async function join(region: string, copyOf?: string): Promise<void> {
-  await suite.add(region, copyOf);
+  await add(region, copyOf);
   const client = clientOf(region);
   let refused = 0;
   const untilAnswered = async <T>(read: () => Promise<T>): Promise<T> => {
@@ -88,7 +112,7 @@ async function join(region: string, copyOf?: string): Promise<void> {
 it(
   'a new system serves while one of three regions was never started, and further regions join under load',
   async () => {
-    await startUnderLoad(['us', 'eu'], ['ap']);
+    await startUnderLoad(['us', 'eu'], three);
     await join('ap');
     if (isFullSize) await join(fourth);
     await load.stopAndCheck();

@@ -8,39 +8,41 @@ import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, vi } fro
 import { parse } from 'yaml';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { createRegionClient, type RegionClient } from '@atoll/client';
-import { build } from '../build.js';
+import { tourDeclaration } from '@atoll/demo/programs.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { requiredProgram } from '../required-program.js';
 import { expectFiring, Prometheus } from './prometheus.js';
-import { RunningRegions } from './running-regions.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
 const names = ['us', 'eu', 'ap'] as const;
 const adminToken = 'a-token-of-an-operator';
 const metricsToken = 'a-token-of-a-prometheus-server';
 /** Prometheus needs two samples of a series for its rate, also on a busy machine. */
 const seriesMillisMax = 90_000;
-const buildMillisMax = 300_000;
 
-let regions: RunningRegions;
+let regions: FaultHarness;
 let urls: Readonly<Record<string, string>>;
 let clients: Readonly<Record<(typeof names)[number], RegionClient>>;
 
 beforeAll(async () => {
-  regions = await RunningRegions.start(inject('devStack'), names, {
-    ATOLL_CONFIG: join(repositoryRoot, 'apps/demo/tour/atoll.config.ts'),
-    ATOLL_TOKENS: JSON.stringify([
-      { token: adminToken, role: 'admin', name: 'operator' },
-      { token: metricsToken, role: 'metrics', name: 'prometheus' },
-    ]),
+  regions = await openFaultHarness(inject('devStack'), {
+    regions: names,
+    declaration: tourDeclaration,
+    environment: {
+      ATOLL_TOKENS: JSON.stringify([
+        { token: adminToken, role: 'admin', name: 'operator' },
+        { token: metricsToken, role: 'metrics', name: 'prometheus' },
+      ]),
+    },
   });
-  urls = Object.fromEntries(names.map((region) => [region, regions.at(region).http]));
+  urls = Object.fromEntries(names.map((region) => [region, regions.url(region)]));
   const client = (region: string): RegionClient =>
     createRegionClient({ region, url: urls[region] ?? '', token: adminToken });
   clients = { us: client('us'), eu: client('eu'), ap: client('ap') };
 });
 afterAll(async () => {
   for (const client of Object.values(clients ?? {})) client.close();
-  await regions?.stop();
+  await regions?.close();
 });
 
 interface Dashboard {
@@ -201,10 +203,9 @@ export default drillDeployed('deployed', {
 describe('a drill on deployed regions', () => {
   let directory: string;
   beforeAll(async () => {
-    await build();
     directory = await mkdtemp(join(tmpdir(), 'atoll-drill-'));
     await writeFile(join(directory, 'drill.mjs'), deployedDrill);
-  }, buildMillisMax);
+  });
   afterAll(() => rm(directory, { recursive: true }));
 
   const start = (more: Readonly<Record<string, string>> = {}) =>

@@ -1,28 +1,29 @@
-import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { createRegionClient, type RegionClient } from '@atoll/client';
-import { readTopology, revokeEscrow } from '@atoll/client/admin';
-import { repositoryRoot } from '../conventions/repository.js';
+import { handOver, readTopology, revokeEscrow } from '@atoll/client/admin';
+import { tourDeclaration } from '@atoll/demo/programs.js';
 import type {} from './global-setup.js';
 import { execute } from './own-database.js';
-import { RunningRegions } from './running-regions.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
 const patient = { timeout: 60_000 };
-let suite: RunningRegions;
+let suite: FaultHarness;
 const clients: RegionClient[] = [];
 
 beforeAll(async () => {
-  const config = join(repositoryRoot, 'apps/demo/tour/atoll.config.ts');
-  suite = await RunningRegions.start(inject('devStack'), ['us', 'eu', 'ap'], { ATOLL_CONFIG: config });
+  suite = await openFaultHarness(inject('devStack'), {
+    regions: ['us', 'eu', 'ap'],
+    declaration: tourDeclaration,
+  });
 });
 afterAll(async () => {
   for (const client of clients) client.close();
-  await suite?.stop();
+  await suite?.close();
 });
 
 function at(region: string): RegionClient {
-  const client = createRegionClient({ region, url: suite.at(region).http });
+  const client = createRegionClient({ region, url: suite.url(region) });
   clients.push(client);
   return client;
 }
@@ -47,7 +48,7 @@ it('is not ready while its database stores nothing, and names the error of Postg
   const write = (): Promise<unknown> =>
     change('ap', 'cart', { field: 'coupon', op: 'set', value: 'x' }, 2_000);
   await expect(write()).rejects.toThrow();
-  const ready = await fetch(new URL('/readyz', suite.at('ap').http));
+  const ready = await fetch(new URL('/readyz', suite.url('ap')));
   expect([ready.status, await ready.text()]).toEqual([
     503,
     expect.stringContaining('No space left on device'),
@@ -64,10 +65,7 @@ it('serves without a region that led strong shards and had units, when the setti
   await change('eu', 'stock', { field: 'units', op: 'increment', by: 30 });
   const paid = await change('eu', 'payment', { field: 'capturedBy', op: 'set', value: 'till' }, 20_000);
   const shard = Number(paid.dot.split(':')[1]);
-  const context = { maxWaitMillis: 20_000 } as Parameters<typeof api.handover>[0];
-  const { api } = suite.at('eu');
-  const handover = { to: 'eu', force: false, dryRun: false };
-  await vi.waitFor(() => api.handover(context, shard, handover), patient);
+  await vi.waitFor(() => handOver(at('eu'), { shard, to: 'eu', force: false }), patient);
   const isThere = async (): Promise<void> =>
     expect((await at('us').read({ type: 'stock', id: 'faults' })).value).toMatchObject({
       units: { value: 30 },

@@ -2,20 +2,24 @@ import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { createRegionClient, type RegionClient, type RequestRefused } from '@atoll/client';
 import { joinRegion, removeRegion } from '@atoll/client/admin';
 import type {} from './global-setup.js';
-import { RunningRegions } from './running-regions.js';
+import { compiledModule } from '../paths.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { until } from './until.js';
 
 const regions = ['us', 'eu', 'ap'];
 const patient = { millisMax: 60_000 };
-let suite: RunningRegions;
+let suite: FaultHarness;
 
 beforeAll(async () => {
-  suite = await RunningRegions.start(inject('devStack'), regions);
+  suite = await openFaultHarness(inject('devStack'), {
+    regions,
+    declaration: compiledModule('api/declaration.js'),
+  });
 });
-afterAll(() => suite?.stop());
+afterAll(() => suite?.close());
 
 const cart = { type: 'cart', id: '1' };
-const at = (region: string): RegionClient => createRegionClient({ region, url: suite.at(region).http });
+const at = (region: string): RegionClient => createRegionClient({ region, url: suite.url(region) });
 const addView = (region: string) =>
   at(region).change(
     cart,
@@ -26,12 +30,13 @@ const views = async (region: string): Promise<unknown> => (await at(region).read
 
 const hasStopped = (region: string): Promise<void> =>
   until(async () => {
-    const response = await fetch(new URL('/readyz', suite.at(region).http));
+    const response = await fetch(new URL('/readyz', suite.url(region)));
     return ((await response.json()) as { readonly code?: string }).code === 'database_replaced';
   }, patient);
 
 async function loseDatabase(region: string): Promise<void> {
   await suite.replaceDatabase(region);
+  await suite.restart(region);
   await hasStopped(region);
 }
 
@@ -60,7 +65,7 @@ it('the other regions continue without a destroyed one, also when one of them lo
   ]);
   await Promise.all(links.map((link) => link.cut('both', { mode: 'reset' })));
   const { session } = await addView('eu');
-  await suite.at('eu').stop();
+  await suite.shutDown('eu');
   await Promise.all(links.map((link) => link.heal()));
 
   await loseDatabase('us');

@@ -2,30 +2,35 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { createRegionClient, newMutationId, type RegionClient } from '@atoll/client';
-import { cutBetween, healAll } from '@atoll/devstack/links.js';
 import type {} from './global-setup.js';
-import { RunningRegions } from './running-regions.js';
+import { compiledModule } from '../paths.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { until } from './until.js';
 
 const regions = ['us', 'eu', 'ap'] as const;
 type Region = (typeof regions)[number];
-const release = (name: string): string => new URL(`releases/${name}.ts`, import.meta.url).pathname;
+const release = (name: string): string => compiledModule(`integration/releases/${name}.js`);
 const millisMax = 60_000;
 
-let suite: RunningRegions;
+let suite: FaultHarness;
 let writers: Writers;
 
 beforeAll(async () => {
-  suite = await RunningRegions.start(inject('devStack'), regions, { ATOLL_CONFIG: release('first') });
+  suite = await openFaultHarness(inject('devStack'), { regions, declaration: release('first') });
   writers = new Writers();
 }, 120_000);
 afterAll(async () => {
   await writers?.stop();
-  await suite?.stop();
+  await suite?.close();
 });
 
+async function deploy(region: Region, name: string): Promise<void> {
+  await suite.restart(region, { declaration: release(name) });
+  await suite.ready(region);
+}
+
 function clientOf(region: Region): RegionClient {
-  return createRegionClient({ region, url: suite.at(region).http });
+  return createRegionClient({ region, url: suite.url(region) });
 }
 
 async function write(region: Region, id: string, ...operations: FieldOperation[]): Promise<unknown> {
@@ -42,7 +47,7 @@ async function write(region: Region, id: string, ...operations: FieldOperation[]
 }
 
 async function read(region: Region, id: string, type = 'order'): Promise<unknown> {
-  const response = await fetch(new URL(`/v1/entities/${type}/${id}`, suite.at(region).http));
+  const response = await fetch(new URL(`/v1/entities/${type}/${id}`, suite.url(region)));
   const body = (await response.json()) as { readonly value?: unknown };
   return body.value;
 }
@@ -96,7 +101,7 @@ async function expectEverywhere(id: string, expected: object, type = 'order'): P
 }
 
 async function quarantined(region: Region): Promise<number> {
-  const response = await fetch(new URL('/v1/admin/quarantine', suite.at(region).http));
+  const response = await fetch(new URL('/v1/admin/quarantine', suite.url(region)));
   return ((await response.json()) as { readonly events: readonly unknown[] }).events.length;
 }
 
@@ -110,7 +115,7 @@ const add = (element: string): FieldOperation => ({ field: 'notes', op: 'add', e
 /** In this order: each test continues with the regions as the one before left them. */
 describe('while clients write in every region', () => {
   it('one region gets a release, and the others show what it writes', async () => {
-    await suite.deploy('us', release('second'));
+    await deploy('us', 'second');
     await write('us', '1', { field: 'state', op: 'advance', to: 'packed' }, set('size', 'huge'), {
       field: 'tags',
       op: 'add',
@@ -134,14 +139,14 @@ describe('while clients write in every region', () => {
   }, 180_000);
 
   it('all regions get the release, go back, and get it again', async () => {
-    for (const region of ['eu', 'ap'] as const) await suite.deploy(region, release('second'));
+    for (const region of ['eu', 'ap'] as const) await deploy(region, 'second');
     for (const region of regions) {
-      await suite.deploy(region, release('first'));
+      await deploy(region, 'first');
       await write(region, '1', set('size', 'small'));
     }
     await writers.goOn();
     await expectEverywhere('1', { state: 'packed', size: 'small', tags: ['gift'] });
-    for (const region of regions) await suite.deploy(region, release('second'));
+    for (const region of regions) await deploy(region, 'second');
     await write('ap', '1', { field: 'tags', op: 'add', element: 'red' });
     await expectEverywhere('1', { state: 'packed', tags: ['gift', 'red'] });
     await expectEverywhere('1', { weight: 3 }, 'parcel');
@@ -149,10 +154,10 @@ describe('while clients write in every region', () => {
   }, 300_000);
 
   it('two regions declare a field differently: only it cannot be written, until one gives in', async () => {
-    await suite.deploy('us', release('notes-as-set'));
+    await deploy('us', 'notes-as-set');
     await write('us', '2', add('fragile'));
     await expectEverywhere('2', { notes: ['fragile'] });
-    await suite.deploy('eu', release('notes-as-text'));
+    await deploy('eu', 'notes-as-text');
     const disputed = {
       code: 'disputed_field',
       message: expect.stringMatching(/(us and eu|eu and us) declare order\.notes differently/) as string,
@@ -163,31 +168,30 @@ describe('while clients write in every region', () => {
       .toMatchObject(disputed);
     await write('eu', '2', set('size', 'large'));
     await writers.goOn();
-    await suite.deploy('us', release('notes-as-text'));
+    await deploy('us', 'notes-as-text');
     await write('us', '2', set('notes', 'this side up'));
     await expectEverywhere('2', { notes: 'this side up', size: 'large' });
     await expectNoneQuarantined();
   }, 300_000);
 
   it('a custom policy holds back only the entities in which it was written', async () => {
-    await suite.deploy('us', release('own-policy'));
+    await deploy('us', 'own-policy');
     await write('us', '3', { field: 'rounds', op: 'add' });
     await write('us', '4', set('size', 'small'));
     await expectEverywhere('4', { size: 'small' });
     await expect.poll(() => quarantined('eu'), { timeout: millisMax }).toBe(1);
     await writers.goOn();
-    for (const region of ['eu', 'ap'] as const) await suite.deploy(region, release('own-policy'));
+    for (const region of ['eu', 'ap'] as const) await deploy(region, 'own-policy');
     await expectEverywhere('3', { rounds: 1 });
     await expectNoneQuarantined();
   }, 300_000);
 
   it('an appointment that lay in the future where it was made arrives after its time', async () => {
-    await cutBetween(suite.stack, 'us', 'eu');
-    await cutBetween(suite.stack, 'us', 'ap');
+    await suite.cut('us');
     const appointment = Date.now() + 3_000;
     await write('us', '5', set('appointment', appointment));
     await until(() => Date.now() > appointment + 500);
-    await healAll(suite.stack);
+    await suite.heal();
     await expectEverywhere('5', { appointment });
     await expect(write('eu', '5', set('appointment', appointment))).rejects.toMatchObject({
       code: 'invalid_value',

@@ -7,26 +7,30 @@ import { openFeed } from '../api/feed-client.js';
 import { GrpcTestClient } from '../api/grpc-client.js';
 import { sendRequest } from '../api/http-client.js';
 import { flood } from './flood.js';
-import { RunningRegions } from './running-regions.js';
+import { compiledModule } from '../paths.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { until } from './until.js';
 
-let regions: RunningRegions;
+let regions: FaultHarness;
 let us: string;
 let eu: string;
 let grpcUs: GrpcTestClient;
 let grpcEu: GrpcTestClient;
 
 beforeAll(async () => {
-  regions = await RunningRegions.start(inject('devStack'), ['us', 'eu']);
-  us = regions.at('us').http;
-  eu = regions.at('eu').http;
-  grpcUs = new GrpcTestClient(regions.at('us').grpc);
-  grpcEu = new GrpcTestClient(regions.at('eu').grpc);
+  regions = await openFaultHarness(inject('devStack'), {
+    regions: ['us', 'eu'],
+    declaration: compiledModule('api/declaration.js'),
+  });
+  us = regions.url('us');
+  eu = regions.url('eu');
+  grpcUs = new GrpcTestClient(regions.service('us').grpcAddress);
+  grpcEu = new GrpcTestClient(regions.service('eu').grpcAddress);
 });
 afterAll(async () => {
   grpcUs?.close();
   grpcEu?.close();
-  await regions?.stop();
+  await regions?.close();
 });
 
 const get = async (base: string, url: string, headers = {}) =>
@@ -148,8 +152,7 @@ describe('HTTP and gRPC return the same', () => {
   });
 
   it('conflicts in both regions, and resolve them', async () => {
-    const [out, back] = [regions.stack.link('us', 'eu'), regions.stack.link('eu', 'us')];
-    await Promise.all([out.cut(), back.cut()]);
+    await regions.cut('us', 'eu');
     await sendRequest(us, {
       method: 'PATCH',
       url: '/v1/entities/cart/c',
@@ -160,7 +163,7 @@ describe('HTTP and gRPC return the same', () => {
       url: '/v1/entities/cart/c',
       body: '{"slot":"one","coupon":"B"}',
     });
-    await Promise.all([out.heal(), back.heal()]);
+    await regions.heal();
     await catchUp(us, eu);
     await catchUp(eu, us);
     const inUs = await get(us, '/v1/conflicts?type=cart&id=c');
@@ -311,7 +314,7 @@ describe('a region', () => {
   });
 
   it('accepts writes while its Kafka is down, and reports that it is isolated', async () => {
-    await regions.stack.kill('us', 'kafka');
+    await regions.kill('us', 'kafka');
     try {
       await until(async () => (await get(us, '/v1/admin/topology')).isolated === true);
       expect((await sendRequest(us, { method: 'GET', url: '/readyz' })).status).toBe(200);
@@ -320,13 +323,13 @@ describe('a region', () => {
       });
       expect(written.dot).toMatch(/^us~/);
     } finally {
-      await regions.stack.start('us', 'kafka');
+      await regions.start('us', 'kafka');
     }
     await until(async () => (await get(us, '/v1/admin/topology')).isolated === false);
   });
 
   it('returns `unavailable` while its database is down, and recovers afterwards', async () => {
-    await regions.stack.kill('us', 'postgres');
+    await regions.kill('us', 'postgres');
     try {
       await until(
         async () => (await sendRequest(us, { method: 'GET', url: '/readyz' })).body.code === 'unavailable',
@@ -334,7 +337,7 @@ describe('a region', () => {
       const { status, body } = await sendRequest(us, { method: 'GET', url: '/v1/entities/record?limit=1' });
       expect([status, body.code, body.retryable]).toEqual([503, 'unavailable', true]);
     } finally {
-      await regions.stack.start('us', 'postgres');
+      await regions.start('us', 'postgres');
     }
     await until(async () => (await sendRequest(us, { method: 'GET', url: '/readyz' })).status === 200);
     await until(

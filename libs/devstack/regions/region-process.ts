@@ -43,6 +43,8 @@ export interface RegionProcessOptions extends RegionProcessSettings {
   readonly program: string;
   readonly logFile: string;
   readonly readyMillisMax: number;
+  /** Does not wait: for a process that may never become ready. */
+  readonly returnsAtOnce?: boolean;
 }
 
 /**
@@ -67,7 +69,7 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
     () => undefined,
     () => undefined,
   );
-  await waitUntilReady(child, ended, options);
+  if (options.returnsAtOnce !== true) await waitUntilReady(child, ended, options);
   const isRunning = (): boolean => child.exitCode === null && child.signalCode === null;
   return {
     ...regionAddress(options.region, options.name, options.ports),

@@ -1,35 +1,58 @@
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createRegionClient, type RegionClient } from '@atoll/client';
 import { readLinks, readQuarantine, readTopology } from '@atoll/client/admin';
-import { healAll, pairsOf } from '@atoll/devstack/links.js';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
+import { delayBetween, loadDelayMatrix, type Latency } from '@atoll/devstack/delay-matrix.js';
+import { pairsOf } from '@atoll/devstack/links.js';
+import {
+  processPorts,
+  regionEnvironment,
+  type RegionProcessSettings,
+} from '@atoll/devstack/regions/region-environment.js';
+import { createRegionKeys, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
+import { startRegionProcess, type RegionProcess } from '@atoll/devstack/regions/region-process.js';
+import { stackFaults, type StackFaults } from '@atoll/devstack/stack-faults.js';
+import { attachStack, type DevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
 import { build } from '../../build.js';
 import { compiledModule } from '../../paths.js';
-import { startRegionProcess, type RegionProcess } from '@atoll/devstack/regions/region-process.js';
-import { processPorts, type ProcessPorts } from '@atoll/devstack/regions/region-environment.js';
-import { createRegionKeys, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
-import { delayBetween, loadDelayMatrix, type Latency } from '@atoll/devstack/delay-matrix.js';
-import { attachStack, type DevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
 import { OwnDatabase } from '../own-database.js';
+import { until } from '../until.js';
 
-export interface FaultHarnessOptions {
-  /** Regions of the shared stack. */
-  readonly regions: readonly string[];
-  /** Delay of the links until the harness is closed. */
-  readonly latency: Latency;
-  /** Number of service processes by region. Default: 1. */
-  readonly processes?: Readonly<Record<string, number>>;
+type Environment = Readonly<Record<string, string>>;
+
+/** What a region process reads when it starts. */
+export interface RegionSettings {
   /** Path of the compiled declaration. Default: `test/integration/faults/declaration.ts`. */
   readonly declaration?: string;
+  /** The regions that replicate with each other. Default: all regions of the harness. */
+  readonly members?: readonly string[];
+  /** Further environment variables. */
+  readonly environment?: Environment;
 }
 
-/** Real regions whose services, servers and links a test can stop. */
-export interface FaultHarness {
+export interface FaultHarnessOptions extends RegionSettings {
+  /** Regions of the stack. */
+  readonly regions: readonly string[];
+  /** Regions that only the test starts. */
+  readonly later?: readonly string[];
+  /** Delay of the links until the harness is closed. Default: none. */
+  readonly latency?: Latency;
+  /** Number of service processes by region. Default: 1. */
+  readonly processes?: Readonly<Record<string, number>>;
+}
+
+/**
+ * Region processes on servers that already run. It has the faults of the test kit (`cut`, `heal`, `kill`, `pause`, `start`), and
+ * what the kit hides from its users: single processes, settings, keys and databases.
+ */
+export interface FaultHarness extends StackFaults {
   readonly stack: DevStack;
   readonly regions: readonly string[];
   readonly keys: RegionKeys;
+  /** Base URL of the first process of a region. */
+  url(region: string): string;
   databaseUrl(region: string): string;
   /** One client per service process of a region. */
   clientsOf(region: string): readonly RegionClient[];
@@ -42,34 +65,72 @@ export interface FaultHarness {
   killService(region: string, index?: number): Promise<void>;
   /** Starts a killed service process and waits until it is ready. */
   startService(region: string, index?: number): Promise<void>;
+  /** Stops the processes of a region in order, with SIGTERM. */
+  shutDown(region: string): Promise<void>;
+  /**
+   * Stops the processes of a region if they run, and starts them. Resolves when they listen, which can be long before they are
+   * ready.
+   *
+   * @param settings replace the earlier ones, also for later starts
+   */
+  restart(region: string, settings?: RegionSettings): Promise<void>;
+  /** Waits until the processes of a region are ready. */
+  ready(region: string): Promise<void>;
+  /** Stops a region, and gives it a new database: an empty one, or a copy of that of another region. */
+  replaceDatabase(region: string, copyOf?: string): Promise<void>;
+  /** Stops a region for good, and restarts the others with settings that do not name it. Resolves when they are ready. */
+  takeOut(region: string): Promise<void>;
+  /** The environment variables of the first process of a region. */
+  environmentOf(region: string): Environment;
   /** Data directory of a region's servers. */
   dataDirectory(region: string): string;
   /** Sum of a counter over the processes of a region. */
   counter(region: string, name: string): Promise<number>;
   /** Changes the delay of all links. */
   setLatency(latency: Latency): Promise<void>;
+  /** Everything that the processes have logged. */
+  logLines(): readonly string[];
   /** Status and last log lines of every region, for error messages. */
   diagnosis(): Promise<string>;
-  /** Stops the services, restarts killed servers and heals all links. */
+  /** Ends the services, restarts killed servers and heals all links. @throws if a process has crashed at any time */
   close(): Promise<void>;
 }
 
-/** Starts services on the shared stack. They use new databases and keys, so that they ignore the events of other suites. */
+interface Region {
+  database: OwnDatabase;
+  settings: RegionSettings;
+  readonly services: readonly Service[];
+}
+
+/** A process of a region, over all its starts. */
+interface Service {
+  readonly region: string;
+  readonly name: string;
+  readonly ports: RegionProcessSettings['ports'];
+  readonly client: RegionClient;
+  readonly logFile: string;
+  latest?: RegionProcess;
+}
+
+const readyMillisMax = 60_000;
+/** Longer than a process allows itself. */
+const graceMillis = 6_000;
+const logLinesShown = 12;
+const declarationDefault = compiledModule('integration/faults/declaration.js');
+
+/** Starts regions, and waits until they are ready. They use new databases and keys, so they ignore the events of other suites. */
 export async function openFaultHarness(
   descriptor: StackDescriptor,
   options: FaultHarnessOptions,
 ): Promise<FaultHarness> {
   await build();
-  const { regions } = options;
+  const { regions, later = [], latency = 'none' } = options;
   const stack = attachStack(descriptor);
-  const harness = new Harness(stack, options, await createDatabases(descriptor, regions));
+  const planned = regions.map(async (region) => [region, await planRegion(stack, region, options)] as const);
+  const harness = createHarness(stack, new Map(await Promise.all(planned)));
   try {
-    await harness.setLatency(options.latency);
-    await Promise.all(regions.map((region) => stack.grpcTarget(region, stack.region(region).ports.grpc)));
-    const processes = regions.flatMap((region) =>
-      harness.clientsOf(region).map((_, index) => ({ region, index })),
-    );
-    await Promise.all(processes.map(({ region, index }) => harness.startService(region, index)));
+    await harness.setLatency(latency);
+    await Promise.all(regions.filter((one) => !later.includes(one)).map((region) => harness.start(region)));
     return harness;
   } catch (error) {
     await harness.close();
@@ -77,149 +138,183 @@ export async function openFaultHarness(
   }
 }
 
-type Databases = ReadonlyMap<string, OwnDatabase>;
-
-async function createDatabases(descriptor: StackDescriptor, regions: readonly string[]): Promise<Databases> {
-  const created = regions.map(
-    async (region) => [region, await OwnDatabase.create(descriptor, region)] as const,
-  );
-  return new Map(await Promise.all(created));
+async function planRegion(stack: DevStack, region: string, options: FaultHarnessOptions): Promise<Region> {
+  const services = Array.from({ length: options.processes?.[region] ?? 1 }, (_, index): Service => {
+    const ports = processPorts(stack, region, index);
+    if (ports === undefined) throw new Error(`no ports for process ${index} of ${region}`);
+    const name = `${region}-${index + 1}`;
+    const client = createRegionClient({
+      region,
+      url: `http://127.0.0.1:${ports.http}`,
+      timeoutMillis: 4_000,
+    });
+    const logFile = join(stack.descriptor.logDirectory, `${name}-${randomBytes(3).toString('hex')}.log`);
+    return { region, name, ports, client, logFile };
+  });
+  return { database: await OwnDatabase.create(stack.descriptor, region), settings: options, services };
 }
 
-class Harness implements FaultHarness {
-  readonly regions: readonly string[];
-  readonly clients: readonly RegionClient[];
-  readonly keys: RegionKeys;
-  readonly #running = new Map<string, RegionProcess>();
-  readonly #clients: ReadonlyMap<string, readonly RegionClient[]>;
-  readonly #declaration: string;
-  readonly #run = randomBytes(3).toString('hex');
+function createHarness(stack: DevStack, byName: ReadonlyMap<string, Region>): FaultHarness {
+  const regions = [...byName.keys()];
+  const services = [...byName.values()].flatMap((region) => region.services);
+  const keys = createRegionKeys(regions);
+  const crashes: string[] = [];
+  let delays = loadDelayMatrix('none');
 
-  constructor(
-    readonly stack: DevStack,
-    options: FaultHarnessOptions,
-    private readonly databases: Databases,
-  ) {
-    this.regions = options.regions;
-    this.#declaration = options.declaration ?? declarationDefault;
-    this.keys = createRegionKeys(options.regions);
-    this.#clients = new Map(
-      options.regions.map((region) => [
-        region,
-        Array.from({ length: options.processes?.[region] ?? 1 }, (_, index) =>
-          createRegionClient({
-            region,
-            url: `http://127.0.0.1:${this.#portsOf(region, index).http}`,
-            timeoutMillis: 4_000,
-          }),
-        ),
-      ]),
-    );
-    this.clients = options.regions.map((region) => this.client(region));
-  }
-
-  databaseUrl(region: string): string {
-    const database = this.databases.get(region);
-    if (database === undefined) throw new Error(`the harness has no region ${region}`);
-    return database.url;
-  }
-
-  clientsOf(region: string): readonly RegionClient[] {
-    return this.#clients.get(region) ?? [];
-  }
-
-  client(region: string): RegionClient {
-    const [client] = this.clientsOf(region);
-    if (client === undefined) throw new Error(`the harness has no region ${region}`);
-    return client;
-  }
-
-  service(region: string, index = 0): RegionProcess {
-    const found = this.#running.get(nameOf(region, index));
-    if (found === undefined) throw new Error(`${nameOf(region, index)} has not been started`);
+  function regionOf(name: string): Region {
+    const found = byName.get(name);
+    if (found === undefined) throw new Error(`the harness has no region ${name}`);
     return found;
   }
 
-  async killService(region: string, index = 0): Promise<void> {
-    await this.service(region, index).kill();
+  function serviceOf(region: string, index = 0): Service {
+    const found = regionOf(region).services[index];
+    if (found === undefined) throw new Error(`${region} has no process ${index}`);
+    return found;
   }
 
-  async startService(region: string, index = 0): Promise<void> {
-    const name = nameOf(region, index);
-    const { stack, keys, regions } = this;
+  async function each(region: string, work: (service: Service) => unknown): Promise<void> {
+    await Promise.all(regionOf(region).services.map(work));
+  }
+
+  function settingsOf({ region, ports }: Service): RegionProcessSettings {
+    const { database, settings } = regionOf(region);
+    const { declaration = declarationDefault, members = regions } = settings;
+    const environment = { ATOLL_POSTGRES_URL: database.url, ...settings.environment };
+    return { stack, region, keys, ports, members, declaration, environment };
+  }
+
+  /** Starts a process, or continues it if it is paused. */
+  async function launch(service: Service): Promise<void> {
+    if (service.latest?.isRunning()) return service.latest.signal('SIGCONT');
+    const { name, logFile } = service;
     const started = await startRegionProcess({
-      stack,
-      region,
-      keys,
+      ...settingsOf(service),
       name,
-      ports: this.#portsOf(region, index),
-      members: regions,
-      declaration: this.#declaration,
+      logFile,
       program: regionProgram,
-      readyMillisMax: 60_000,
-      logFile: join(stack.descriptor.logDirectory, `faults-${this.#run}-${name}.log`),
-      environment: { ATOLL_POSTGRES_URL: this.databaseUrl(region) },
+      readyMillisMax,
+      returnsAtOnce: true,
     });
-    this.#running.set(name, started);
-  }
-
-  dataDirectory(region: string): string {
-    return join(dirname(this.stack.descriptor.controlSocket), 'data', region);
-  }
-
-  async counter(region: string, name: string): Promise<number> {
-    const texts = await Promise.all(this.clientsOf(region).map((client) => client.text('/metrics')));
-    return texts.reduce((sum, text) => sum + sumOf(text, `atoll_${name}`), 0);
-  }
-
-  async setLatency(latency: Latency): Promise<void> {
-    const matrix = loadDelayMatrix(latency);
-    for (const [from, to] of pairsOf(this.stack))
-      await this.stack.link(from, to).setDelay(delayBetween(matrix, from, to));
-  }
-
-  async diagnosis(): Promise<string> {
-    const parts = this.regions.map(async (region) => {
-      const client = this.client(region);
-      const status = await Promise.all([
-        readTopology(client),
-        readLinks(client),
-        readQuarantine(client),
-      ]).catch((error: unknown) => String(error));
-      const logs = [...this.#running.values()]
-        .filter((one) => one.region === region)
-        .map(({ logFile }) =>
-          readFileSync(logFile, 'utf8').trim().split('\n').slice(-logLinesShown).join('\n'),
-        );
-      return `${region}: ${JSON.stringify(status)}\n${logs.join('\n')}`;
+    service.latest = started;
+    void started.ended.then(() => {
+      const failure = started.failure();
+      // A busy machine can make a stop late.
+      if (failure !== undefined && !/stopping took too long.*$/.test(failure))
+        crashes.push(`${name} has failed with ${failure}`);
     });
-    return (await Promise.all(parts)).join('\n\n');
   }
 
-  async close(): Promise<void> {
-    for (const clients of this.#clients.values()) for (const client of clients) client.close();
-    for (const one of this.#running.values()) if (one.isRunning()) one.signal('SIGCONT');
-    await Promise.all([...this.#running.values()].map((one) => one.stop(500)));
-    await healAll(this.stack);
-    await this.setLatency('none');
-    for (const region of this.regions) {
-      for (const part of ['postgres', 'kafka'] as const) await this.stack.start(region, part);
-    }
-    await Promise.all([...this.databases.values()].map((database) => database.drop()));
+  async function start(service: Service): Promise<void> {
+    await launch(service);
+    await untilReady(service);
   }
 
-  #portsOf(region: string, index: number): ProcessPorts {
-    const ports = processPorts(this.stack, region, index);
-    if (ports === undefined) throw new Error(`no ports for process ${index} of ${region}`);
-    return ports;
+  const shutDown = (region: string): Promise<void> => each(region, ({ latest }) => latest?.stop(graceMillis));
+
+  async function restart(name: string, settings: RegionSettings = {}): Promise<void> {
+    const region = regionOf(name);
+    region.settings = { ...region.settings, ...settings };
+    await shutDown(name);
+    await each(name, launch);
+    await each(name, untilListening);
   }
+
+  const faults = stackFaults(
+    stack,
+    {
+      kill: (region) => each(region, ({ latest }) => latest?.kill()),
+      pause: (region) => each(region, ({ latest }) => latest?.signal('SIGSTOP')),
+      start: (region) => each(region, start),
+    },
+    () => delays,
+  );
+
+  return {
+    ...faults,
+    stack,
+    regions,
+    keys,
+    url: (region) => serviceOf(region).client.url,
+    databaseUrl: (region) => regionOf(region).database.url,
+    clientsOf: (region) => regionOf(region).services.map(({ client }) => client),
+    client: (region) => serviceOf(region).client,
+    clients: regions.map((region) => serviceOf(region).client),
+    service(region, index) {
+      const { latest, name } = serviceOf(region, index);
+      if (latest === undefined) throw new Error(`${name} has not been started`);
+      return latest;
+    },
+    killService: async (region, index) => serviceOf(region, index).latest?.kill(),
+    startService: (region, index) => start(serviceOf(region, index)),
+    shutDown,
+    restart,
+    ready: (region) => each(region, untilReady),
+    async replaceDatabase(name, copyOf) {
+      const region = regionOf(name);
+      await shutDown(name);
+      await region.database.drop();
+      region.database = await OwnDatabase.create(stack.descriptor, name);
+      if (copyOf !== undefined) await region.database.copyFrom(regionOf(copyOf).database.url);
+    },
+    async takeOut(region) {
+      await shutDown(region);
+      const members = regions.filter((other) => other !== region);
+      await Promise.all(members.map((other) => restart(other, { members })));
+      await Promise.all(members.map((other) => each(other, untilReady)));
+    },
+    environmentOf: (region) => regionEnvironment(settingsOf(serviceOf(region))),
+    dataDirectory: (region) => join(dirname(stack.descriptor.controlSocket), 'data', region),
+    async counter(region, name) {
+      const texts = await Promise.all(regionOf(region).services.map(({ client }) => client.text('/metrics')));
+      return texts.reduce((sum, text) => sum + sumOf(text, `atoll_${name}`), 0);
+    },
+    async setLatency(latency) {
+      delays = loadDelayMatrix(latency);
+      for (const [from, to] of pairsOf(stack))
+        await stack.link(from, to).setDelay(delayBetween(delays, from, to));
+    },
+    logLines: () => services.flatMap(logOf),
+    diagnosis: async () => (await Promise.all(services.map(diagnosisOf))).join('\n\n'),
+    async close() {
+      for (const { client } of services) client.close();
+      await Promise.all(regions.map((region) => faults.kill(region)));
+      delays = loadDelayMatrix('none');
+      await faults.heal();
+      for (const region of regions)
+        for (const server of ['postgres', 'kafka'] as const) await faults.start(region, server);
+      await Promise.all([...byName.values()].map(({ database }) => database.drop()));
+      if (crashes.length > 0) throw new Error(crashes.join('\n\n'));
+    },
+  };
 }
 
-const logLinesShown = 12;
-const declarationDefault = compiledModule('integration/faults/declaration.js');
+const untilReady = (service: Service): Promise<void> =>
+  untilService(service, async () => (await service.client.isReady()) === true);
 
-function nameOf(region: string, index: number): string {
-  return `${region}-${index + 1}`;
+const untilListening = (service: Service): Promise<void> =>
+  untilService(service, async () => (await service.client.isReady()) !== undefined);
+
+/** @throws with the end of the log, if the process exits first or needs too long */
+function untilService(service: Service, condition: () => Promise<boolean>): Promise<void> {
+  const diagnosis = (): Promise<string> => diagnosisOf(service);
+  const isMet = async (): Promise<boolean> => {
+    if (!service.latest?.isRunning()) throw new Error(`${service.name} does not run\n${await diagnosis()}`);
+    return condition();
+  };
+  return until(isMet, { millisMax: readyMillisMax, diagnosis });
+}
+
+function logOf({ logFile }: Service): readonly string[] {
+  return existsSync(logFile) ? readFileSync(logFile, 'utf8').trim().split('\n') : [];
+}
+
+async function diagnosisOf(service: Service): Promise<string> {
+  const { name, client } = service;
+  const status = await Promise.all([readTopology(client), readLinks(client), readQuarantine(client)]).catch(
+    String,
+  );
+  return [`${name}: ${JSON.stringify(status)}`, ...logOf(service).slice(-logLinesShown)].join('\n');
 }
 
 /** Sums all series of a metric in the Prometheus text format. */
