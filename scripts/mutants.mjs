@@ -1,196 +1,84 @@
-// Applies each planted bug to a copy of the sources and runs the test that must catch it.
-import { spawn } from 'node:child_process';
-import { cp, mkdir, mkdtemp, readdir, readFile, realpath, rm, symlink, writeFile } from 'node:fs/promises';
-import { availableParallelism, tmpdir } from 'node:os';
-import { basename, join, relative } from 'node:path';
-import { parseArgs } from 'node:util';
-import { mutants } from '../test/conventions/mutants/index.mjs';
+/**
+ * `npm run mutants [-- TEXT]`: applies each planted bug, or those with TEXT in their name or rule, and runs the test that must
+ * catch it.
+ *
+ * One vitest runs all tests, so it compiles each module once. A bug is applied when its file is loaded: no file changes.
+ */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createVitest } from 'vitest/node';
+import { mutants } from '../test/conventions/mutants.mjs';
+import config from '../vitest.config.ts';
 import { root } from './node.mjs';
 
-function readOptions() {
-  try {
-    return parseArgs({ options: { only: { type: 'string' }, json: { type: 'string' } } }).values;
-  } catch {
-    process.stderr.write('usage: npm run mutants [-- --only TEXT] [--json FILE]\n');
-    process.exit(2);
-  }
-}
+/** It only ends what would never end. */
+const testTimeout = 600_000;
 
-const values = readOptions();
-const chosen = mutants.filter(({ name }) => values.only === undefined || name.includes(values.only));
-const copied = [
-  'libs',
-  'apps',
-  'test',
-  'data',
-  'scripts',
-  'package.json',
-  'vitest.config.ts',
-  'tsconfig.base.json',
-];
-/** Enough seeds for every kind of fault, few enough to be quick. */
-const seeds = '25';
-/** A test that hangs because of a planted bug is ended, and the bug counts as missed. */
-const millisMax = 240_000;
+const [text = ''] = process.argv.slice(2);
+const chosen = mutants.filter(({ name, rule }) => name.includes(text) || rule === text);
+if (chosen.length === 0) throw new Error(`no planted bug has "${text}" in its name or as its rule`);
 
-/** A copy of the sources with its own `@atoll` packages. All other packages are linked to those of this checkout. */
-async function workspace() {
-  const folder = await mkdtemp(join(tmpdir(), 'atoll-mutants-'));
-  const isSource = (path) => basename(path) !== 'dist';
-  for (const path of copied)
-    await cp(join(root, path), join(folder, path), { recursive: true, filter: isSource });
-  const installed = join(root, 'node_modules');
-  const modules = join(folder, 'node_modules');
-  await mkdir(join(modules, '@atoll'), { recursive: true });
-  for (const name of await readdir(installed)) {
-    if (name !== '@atoll') await symlink(join(installed, name), join(modules, name));
-  }
-  for (const name of await readdir(join(installed, '@atoll'))) {
-    const own = relative(root, await realpath(join(installed, '@atoll', name)));
-    await symlink(join(folder, own), join(modules, '@atoll', name));
-  }
-  return folder;
-}
+/** The changed source of a file, by its path. */
+const planted = new Map();
+const vitest = await createVitest(
+  { root, config: false, watch: false, reporters: [{}] },
+  {
+    ...config,
+    test: { testTimeout, maxWorkers: 2 },
+    plugins: [{ name: 'planted-bug', enforce: 'pre', load: (path) => planted.get(path) }],
+  },
+);
+await vitest.standalone();
 
-function runTest(folder, { project, file, test }) {
-  const report = join(folder, 'report.json');
-  const args = [
-    join(root, 'node_modules', 'vitest', 'vitest.mjs'),
-    'run',
-    '--project',
-    project,
-    file,
-    '-t',
-    test,
-    '--reporter',
-    'json',
-    '--outputFile',
-    report,
-  ];
-  return new Promise((resolve) => {
-    const child = spawn(process.execPath, args, {
-      cwd: folder,
-      env: { ...process.env, ATOLL_SIM_SEEDS: seeds },
-      stdio: 'ignore',
-      detached: true,
-    });
-    const timer = setTimeout(() => process.kill(-child.pid, 'SIGKILL'), millisMax);
-    child.on('exit', async () => {
-      clearTimeout(timer);
-      const text = await readFile(report, 'utf8').catch(() => undefined);
-      await rm(report, { force: true });
-      resolve(text === undefined ? { passed: 0, failures: [] } : read(JSON.parse(text)));
-    });
-  });
-}
+const literal = (name) => name.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
 
-function read(report) {
-  const results = report.testResults.flatMap(({ assertionResults }) => assertionResults);
-  return {
-    passed: results.filter(({ status }) => status === 'passed').length,
-    failures: results
-      .filter(({ status }) => status === 'failed')
-      .map(({ title, failureMessages }) => ({ title, message: failureMessages[0] ?? '' })),
-  };
-}
-
-const keyOf = ({ project, file, test }) => `${project} ${file} ${test}`;
-
-/** The reason why a test fails without any planted bug, or undefined if it passes. */
-async function whyBroken(folder, test) {
-  const { passed, failures } = await runTest(folder, test);
-  return passed > 0 && failures.length === 0
-    ? undefined
-    : `${keyOf(test)}: ${failures[0]?.message ?? 'nothing ran'}`;
-}
-
-async function tryMutant(folder, mutant) {
-  const path = join(folder, mutant.file);
-  const source = await readFile(path, 'utf8');
-  if (source.split(mutant.find).length !== 2)
-    return {
-      mutant,
-      caught: false,
-      why: `the text to replace does not occur exactly once in ${mutant.file}`,
-    };
-  await writeFile(
-    path,
-    source.replace(mutant.find, () => mutant.replace),
-  );
-  try {
-    const { passed, failures } = await runTest(folder, mutant.caughtBy);
-    const failure = failures.find(({ message }) =>
-      /AssertionError|Counterexample|expected|instead of (rejecting|resolving)/.test(message),
-    );
-    if (failure)
-      return {
-        mutant,
-        caught: true,
-        why: `${failure.title}: ${failure.message.split('\n')[0].slice(0, 160)}`,
-      };
-    return {
-      mutant,
-      caught: false,
-      why: failures[0]?.message.split('\n')[0] ?? (passed > 0 ? 'the test passes' : 'the test did not end'),
-    };
-  } finally {
-    await writeFile(path, source);
-  }
-}
-
-async function reportMutant(folder, mutant) {
-  const began = Date.now();
-  const result = await tryMutant(folder, mutant);
-  const seconds = ((Date.now() - began) / 1000).toFixed(0);
-  console.log(
-    `${result.caught ? 'caught' : 'MISSED'}  ${mutant.rule.padEnd(6)} ${mutant.name} (${seconds} s)\n        ${result.why}`,
-  );
-  return result;
-}
-
-if (chosen.length === 0) {
-  process.stderr.write(`no planted bug has "${values.only}" in its name\n`);
-  process.exit(2);
-}
-const folders = await Promise.all(Array.from({ length: Math.min(2, availableParallelism()) }, workspace));
-
-/** Runs one item at a time in each folder. */
-async function inFolders(items, work) {
-  const queue = [...items];
-  const done = [];
-  await Promise.all(
-    folders.map(async (folder) => {
-      for (let item = queue.shift(); item; item = queue.shift()) done.push(await work(folder, item));
+/** Runs the tests of these planted bugs. */
+async function runTests(bugs) {
+  const specifications = [...Map.groupBy(bugs, ({ spec }) => spec)].map(([spec, ofSpec]) =>
+    vitest.getRootProject().createSpecification(join(root, spec), {
+      testNamePattern: new RegExp(ofSpec.map(({ test }) => literal(test)).join('|')),
     }),
   );
-  return done;
+  await vitest.runTestSpecifications(specifications);
+  return specifications.flatMap(({ testModule }) => [...testModule.children.allTests()]);
 }
 
-let results = [];
-try {
-  const tests = new Map(chosen.map(({ caughtBy }) => [keyOf(caughtBy), caughtBy]));
-  console.log(
-    `${chosen.length} planted bugs; first, the ${tests.size} tests that catch them must pass without them`,
-  );
-  const broken = (await inFolders(tests.values(), whyBroken)).filter((why) => why !== undefined);
-  if (broken.length > 0)
-    throw new Error(`without any planted bug these tests do not pass:\n${broken.join('\n')}`);
-  results = await inFolders(chosen, reportMutant);
-} finally {
-  await Promise.all(folders.map((folder) => rm(folder, { recursive: true, force: true })));
+/** The errors of the test while the bug is planted. */
+async function errorsWith(bug) {
+  const path = join(root, bug.file);
+  const parts = readFileSync(path, 'utf8').split(bug.find);
+  if (parts.length !== 2) throw new Error(`${bug.name}: its text must occur exactly once in ${bug.file}`);
+  planted.set(path, parts.join(bug.replace));
+  vitest.invalidateFile(path);
+  const tests = await runTests([bug]);
+  planted.delete(path);
+  vitest.invalidateFile(path);
+  return tests.flatMap((test) => test.result().errors ?? []);
 }
-const caught = results.filter((result) => result.caught).length;
-if (values.json) {
-  const rows = results.map(({ mutant, caught: isCaught, why }) => ({
-    name: mutant.name,
-    rule: mutant.rule,
-    caught: isCaught,
-    why,
-  }));
-  await writeFile(
-    values.json,
-    `${JSON.stringify({ caught, total: results.length, mutants: rows }, null, 2)}\n`,
-  );
+
+/** Any other error, such as a TypeError, may only show that the planted bug is badly written. */
+const isFailedExpectation = ({ name, message }) =>
+  name === 'AssertionError' || /Counterexample|instead of (rejecting|resolving)/.test(message);
+
+let caught = 0;
+for (const bug of chosen) {
+  const errors = await errorsWith(bug);
+  const isCaught = errors.some(isFailedExpectation);
+  if (isCaught) caught += 1;
+  const reason = errors[0]?.message.split('\n')[0].slice(0, 160) ?? 'no test failed';
+  console.log(`${isCaught ? 'caught' : 'MISSED'}  ${bug.rule.padEnd(6)} ${bug.name}\n        ${reason}`);
 }
-console.log(`planted bugs caught: ${caught}/${results.length}`);
-process.exitCode = caught === results.length ? 0 : 1;
+
+// This comes last, so it also shows that no bug has stayed in a compiled module.
+const tests = await runTests(chosen);
+const broken = chosen.filter(({ spec, test }) => {
+  const named = tests.filter(
+    ({ module, fullName }) => module.moduleId.endsWith(spec) && fullName.includes(test),
+  );
+  return named.length === 0 || named.some((one) => one.result().state !== 'passed');
+});
+for (const { spec, test } of broken) console.log(`does not pass without a planted bug: ${spec}: ${test}`);
+await vitest.close();
+
+console.log(`planted bugs caught: ${caught}/${chosen.length}`);
+process.exitCode = caught === chosen.length && broken.length === 0 ? 0 : 1;

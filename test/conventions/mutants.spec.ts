@@ -1,17 +1,29 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { readText, repositoryRoot } from './repository.js';
+import { readText } from './repository.js';
 
 interface PlantedBug {
+  readonly rule: string;
   readonly name: string;
   readonly file: string;
   readonly find: string;
 }
 
-it('the source of every planted bug occurs exactly once in its file', async () => {
-  const index: string = join(repositoryRoot, 'test', 'conventions', 'mutants', 'index.mjs');
-  const { mutants } = (await import(index)) as { readonly mutants: readonly PlantedBug[] };
+const { mutants } = (await import(join(import.meta.dirname, 'mutants.mjs'))) as {
+  readonly mutants: readonly PlantedBug[];
+};
+
+it('the source of every planted bug occurs exactly once in its file', () => {
   const places = ({ file, find }: PlantedBug): number => readText(file).split(find).length - 1;
-  expect(mutants.length).toBeGreaterThan(0);
   expect(mutants.filter((bug) => places(bug) !== 1).map(({ name }) => name)).toEqual([]);
+});
+
+it('a bug is planted against each invariant and each section with a "Without it", and against nothing else', () => {
+  const protocol = readText('docs/PROTOCOL.md');
+  const invariants = protocol.match(/INV-\d+/g) ?? [];
+  const sections = protocol
+    .split(/^## /m)
+    .filter((section) => section.includes('**Without it**'))
+    .map((section) => section.split(' ')[0]);
+  expect(new Set(mutants.map(({ rule }) => rule))).toEqual(new Set([...invariants, ...sections]));
 });

@@ -43,7 +43,7 @@ describe('a source file', () => {
       ...['apps/region/main.ts', 'apps/cli/run-program.ts', 'test/bench/contender.ts'],
       // They have written nothing, or one short message.
       ...['scripts/node.mjs', 'libs/devstack/processes/cleanup-watcher-process.ts'],
-      ...['scripts/mutants.mjs', 'scripts/test.mjs', 'vitest.config.ts', 'apps/region/health-check.ts'],
+      ...['scripts/test.mjs', 'vitest.config.ts', 'apps/region/health-check.ts'],
     ];
     const others = sources.filter((path) => !atOnce.includes(path));
     expect(linesWith(/\bprocess\.exit\(/, others)).toEqual([]);

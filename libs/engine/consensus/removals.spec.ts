@@ -51,6 +51,13 @@ async function loseDatabase(
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
   world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`);
 
+/** A session token names only events that are not stable. */
+async function unstableActors(world: MemoryWorld, region: string): Promise<readonly string[]> {
+  const read = world.region(region).read({ type: 'likes', id: 'a' }, { maxWaitMillis });
+  const [body = ''] = (await world.run(read)).session.split('.');
+  return (JSON.parse(Buffer.from(body, 'base64url').toString()) as { actors: string[] }).actors;
+}
+
 it('the others have everything that is left of a removed region, and continue without it', async () => {
   const world = await started();
   await world.clock.advance(1_000);
@@ -65,10 +72,16 @@ it('the others have everything that is left of a removed region, and continue wi
   }
   await like(world, 'us');
   await world.clock.advance(5_000);
-  // Events are stable again, so a token needs to name nothing.
-  const { session } = await world.run(world.region('us').read({ type: 'likes', id: 'a' }, { maxWaitMillis }));
-  const [body = ''] = session.split('.');
-  expect(JSON.parse(Buffer.from(body, 'base64url').toString())).toMatchObject({ actors: [] });
+  expect(await unstableActors(world, 'us')).toEqual([]);
+});
+
+it('no new event is stable until all remaining regions have removed the destroyed one', async () => {
+  const world = await started();
+  await destroyed(world);
+  await remove(world, 'us');
+  await like(world, 'us');
+  await world.clock.advance(5_000);
+  expect(await unstableActors(world, 'us')).toContain('us~1');
 });
 
 it('a region that loses its database before or after the removal joins without the removed one', async () => {

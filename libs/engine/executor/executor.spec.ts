@@ -52,6 +52,35 @@ describe('a command', () => {
     expect(read.value).toMatchObject({ count: 1 });
   });
 
+  it('INV-2: is neither answered nor published before its batch commits', async () => {
+    const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 1 });
+    await world.clock.advance(1_000);
+    world.databases.get('eu')!.commit = () => {
+      throw new CommitRefused('the row is refused');
+    };
+    const write = world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    await expect(write).rejects.toThrow();
+    await world.clock.advance(1_000);
+    expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(0);
+  });
+
+  it.each(['before', 'after'])(
+    'is stored once if the outcome of its commit is unknown, and the connection was lost %s the commit',
+    async (moment) => {
+      const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 1 });
+      const database = world.databases.get('eu')!;
+      const commit = database.commit.bind(database);
+      database.commit = (parts) => {
+        database.commit = commit;
+        if (moment === 'after') commit(parts);
+        throw new CommitUnknown('the connection was lost');
+      };
+      await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+      expect(world.count('commit_unknown_total')).toBe(1);
+      expect(database.shard(0).events.get('eu~1') ?? []).toHaveLength(1);
+    },
+  );
+
   it('is not acknowledged, and ends no process, if an earlier state of the database returns during its commit', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 1 });
     const write = (): Promise<unknown> =>

@@ -57,6 +57,24 @@ it('does not serve a session from the memory of a process that lost its shards w
   expect(includes(read.seen, second.dot)).toBe(true);
 });
 
+it('does not write on its old copy of an entity when it gets a shard back', async () => {
+  const { world, after, service } = await worldWithTwoProcessesInEu();
+  const [first, second] = [service('eu-a'), service('eu-b')];
+  const passes = (millis: number): Promise<boolean> => world.step(() => false, millis);
+  await passes(1_000);
+  const { entity, add } = likesIn((await after(first.service.status())).owned, world.shards);
+  await after(first.service.submit(add, wait));
+  first.life.pause();
+  await after(service('us-a').service.submit(add, wait));
+  // The second process takes the shard over and applies the write of us.
+  await passes(4_000);
+  first.life.resume();
+  second.life.pause();
+  await passes(4_000);
+  await after(first.service.submit(add, wait));
+  expect((await after(first.service.read(entity, wait))).value).toMatchObject({ count: 3 });
+});
+
 it('responds to a command in time while the owner of its shard is paused', async () => {
   const { world, after, service } = await worldWithTwoProcessesInEu();
   const [paused, other] = [service('eu-a'), service('eu-b')];

@@ -18,6 +18,13 @@ describe('regions', () => {
     expect(seen.value).toMatchObject({ count: 2 });
   });
 
+  it('INV-5: create no event when they apply one', async () => {
+    const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
+    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') > 0, 'us has the event');
+    expect(world.storedOf('us', 'us', 'likes', 'a')).toBe(0);
+  });
+
   it('keep concurrent increments, and count a command once that was retried in another region', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us', 'ap'] });
     world.links.cut('eu', 'us');
