@@ -248,7 +248,8 @@ describe('a stack of two regions', () => {
 });
 
 it('promotes an asynchronous standby that lacks the last writes', async () => {
-  const stack = await startStack({ regions: ['us'], portBase: 0, latency: 'none', standbys: 'asynchronous' });
+  const external = { us: { kafkaBrokers: ['127.0.0.1:9'] } };
+  const stack = await startStack({ regions: ['us'], portBase: 0, standbys: 'asynchronous', external });
   try {
     const url = stack.region('us').postgresUrl;
     await query(url, 'create table written as select 1 as n');

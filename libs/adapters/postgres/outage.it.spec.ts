@@ -66,7 +66,9 @@ async function blocked(count: number): Promise<readonly number[]> {
 
 beforeAll(async () => {
   const external = { eu: { kafkaBrokers: ['127.0.0.1:1'] } };
-  stack = await startStack({ regions: ['eu'], portBase: 0, latency: 'none', external });
+  // The tests kill Postgres, but not the machine: the cache of the file system keeps each commit.
+  const postgresSettings = { fsync: 'off' };
+  stack = await startStack({ regions: ['eu'], portBase: 0, latency: 'none', external, postgresSettings });
 });
 beforeEach(async () => {
   sql = await administer();
