@@ -9,7 +9,6 @@ const bytesPerCursor = 60;
 interface CachedToken {
   readonly session: SessionCursors;
   readonly bytes: number;
-  used: boolean;
 }
 
 /**
@@ -30,7 +29,7 @@ export class TokenCache {
   /** Only for tokens whose signature is known to be valid. */
   add(token: string, session: SessionCursors): void {
     const bytes = bytesOf(token, session);
-    if (bytes <= this.bytesMax / 2) this.tokens.set(token, { session, bytes, used: false });
+    if (bytes <= this.bytesMax / 2) this.tokens.set(token, { session, bytes });
   }
 
   get bytes(): number {

@@ -1,12 +1,13 @@
 import { expect, test } from 'vitest';
+import { collectGarbage } from '@atoll/test/collect-garbage.js';
 import { SecondChanceCache } from './second-chance-cache.js';
 
-const sized = (bytes: number) => ({ bytes, used: false });
+const sized = (bytes: number) => ({ bytes });
 
 function cacheOf(bytesMax: number) {
   const evicted: string[] = [];
   return {
-    map: new SecondChanceCache<{ bytes: number; used: boolean }>(bytesMax, (key) => evicted.push(key)),
+    map: new SecondChanceCache<{ bytes: number }>(bytesMax, (key) => evicted.push(key)),
     evicted,
   };
 }
@@ -49,4 +50,22 @@ test('a replaced or removed entry no longer counts towards the limit', () => {
   expect(map.remove('b')).toBeUndefined();
   map.deleteWhere(({ bytes }) => bytes === 40);
   expect([map.bytes, evicted]).toEqual([20, []]);
+});
+
+test.each([
+  ['has never reached its limit', 0],
+  ['has evicted entries before', 50],
+])('a cache that %s keeps no removed entry in memory', async (_history, evictions) => {
+  const { map } = cacheOf(1_000);
+  for (let at = 0; at < evictions; at += 1) map.set(`large ${at}`, sized(600));
+  map.deleteWhere(() => true);
+  const entries = Array.from({ length: 20_000 }, (_, at) => {
+    const entry = sized(1);
+    map.remove(`entry ${at % 500}`);
+    map.set(`entry ${at % 500}`, entry);
+    return new WeakRef(entry);
+  });
+  await collectGarbage();
+  expect(entries.filter((entry) => entry.deref() !== undefined).length).toBe(500);
+  expect(map.bytes).toBe(500);
 });

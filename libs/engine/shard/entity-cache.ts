@@ -53,13 +53,11 @@ interface EncodedEntity extends Omit<CachedEntity, 'state' | 'tailAbove' | 'inde
   /** Absent if `tail` is empty: then it is the version vector of the state. */
   readonly tailAbove?: VersionVector;
   readonly bytes: number;
-  used: boolean;
 }
 
 interface DecodedEntity extends CachedEntity {
   readonly text: string;
   readonly bytes: number;
-  used: boolean;
 }
 
 export interface EntityCacheParts {
@@ -115,7 +113,6 @@ export class EntityCache {
       tailBytes,
       text,
       bytes,
-      used: false,
     };
     if (index) decoded.index = index;
     if (conflicts) decoded.conflicts = conflicts;
@@ -153,15 +150,7 @@ export class EntityCache {
     const count = tail.length + (conflicts?.length ?? 0);
     const bytes = text.length + tailBytes + overheadBytes / 2 + count * overheadBytes;
     const events = tail.length === 0 ? { tail: noEvents } : { tail, tailAbove, tailBytes };
-    this.encoded.set(key, {
-      entity,
-      shard,
-      text,
-      ...events,
-      bytes,
-      used: false,
-      ...(conflicts && { conflicts }),
-    });
+    this.encoded.set(key, { entity, shard, text, ...events, bytes, ...(conflicts && { conflicts }) });
   }
 }
 
