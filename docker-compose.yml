@@ -5,7 +5,8 @@
 #                                    http://localhost:3000 is the dashboard
 #
 # ATOLL_POSTGRES_IMAGE, ATOLL_KAFKA_IMAGE and ATOLL_REGION_IMAGE select other images. Without access to an image registry, run
-# scripts/images.sh, and add ATOLL_POSTGRES_IMAGE=atoll-postgres:local and ATOLL_KAFKA_IMAGE=atoll-kafka:local to .env.
+# scripts/images.sh, and add ATOLL_POSTGRES_IMAGE=localhost/atoll-postgres:local and
+# ATOLL_KAFKA_IMAGE=localhost/atoll-kafka:local to .env.
 # ATOLL_PROMETHEUS_IMAGE and ATOLL_GRAFANA_IMAGE do the same for the dashboard.
 #
 # Each region has its own network. Regions reach each other only through the network "between", so
@@ -53,7 +54,7 @@ x-kafka-environment: &kafka-environment
 
 x-region: &region
   build: .
-  image: ${ATOLL_REGION_IMAGE:-atoll-region:local}
+  image: ${ATOLL_REGION_IMAGE:-localhost/atoll-region:local}
   restart: unless-stopped
 
 x-region-environment: &region-environment

@@ -1,7 +1,7 @@
 import { defineConfig, type UserProjectConfigExport } from 'vitest/config';
 import { useRecentNode } from './scripts/node.mjs';
 
-// For `npx vitest` on Node 20.
+// For editors that start Vitest with Node 20.
 await useRecentNode();
 
 /** Resolves `@atoll/...` imports to source files, so that tests never use an outdated build. */

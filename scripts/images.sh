@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the images of docker-compose.yml and of the container suite. Needs a Docker engine. Unchanged layers come
-# from its cache.
+# from its cache. The names begin with localhost/, so no engine looks for a missing one in a public registry.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -20,6 +20,6 @@ build() { # image, Dockerfile
   fi
 }
 
-build atoll-postgres deploy/images/postgres/Dockerfile
-build atoll-kafka deploy/images/kafka/Dockerfile
-build atoll-region Dockerfile
+build localhost/atoll-postgres deploy/images/postgres/Dockerfile
+build localhost/atoll-kafka deploy/images/kafka/Dockerfile
+build localhost/atoll-region Dockerfile

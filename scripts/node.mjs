@@ -30,7 +30,7 @@ export async function useRecentNode() {
     process.stderr.write(`${error.message}\n`);
     process.exit(1);
   });
-  // For npm, npx and scripts that this process starts.
+  // For npm and the scripts that this process starts.
   process.env.PATH = `${dirname(node.path)}:${process.env.PATH}`;
   await runInstead(node.path, [...process.execArgv, ...process.argv.slice(1)]);
 }

@@ -20,7 +20,7 @@ import { createOutput, type OutputForm, type Streams } from './terminal/output.j
 
 /** What a program that is built on this one changes. */
 export interface ProgramOptions {
-  /** How users start the program. For usage lines and hints. Default: `npx @atoll/cli`. */
+  /** How users start the program. For usage lines and hints. Default: `npx --no -- atoll`. */
   readonly name?: string;
   /** Path of the declaration for `dev` and `doctor` without `--config`. Default: atoll.config.ts in the working directory. */
   readonly defaultDeclaration?: string;
@@ -39,7 +39,7 @@ export interface ProgramContext {
 /** All commands of `atoll`. For usage errors, `parseAsync` throws commander's own error after printing it. */
 export function buildProgram(context: ProgramContext, options: ProgramOptions = {}): Command {
   const { streams, signalExitCode, onExit } = context;
-  const { name: programName = 'npx @atoll/cli', defaultDeclaration, addCommands } = options;
+  const { name: programName = 'npx --no -- atoll', defaultDeclaration, addCommands } = options;
   const program = new Command(programName)
     .description('Start Atoll regions on this machine, and operate deployed ones')
     .addOption(new Option('--output <form>', 'form of the output').choices(['text', 'json']).default('text'))

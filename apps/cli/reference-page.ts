@@ -4,7 +4,7 @@ import { exitCodes } from './terminal/exit.js';
 
 const intro = `# Command line
 
-Start the program with \`npx @atoll/cli\`, or in this repository with \`node bin/atoll.js\`. This page calls it \`atoll\`.
+In a project that has [installed](../../README.md#your-own-service) \`@atoll/cli\`, start the program with \`npx --no -- atoll\`. Without \`--no\`, a missing program is downloaded, and that package is not ours. In this repository, start it with \`node bin/atoll.js\`. This page calls it \`atoll\`.
 
 ## Which regions
 
@@ -40,7 +40,7 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 
 \`handover\`, \`region\`, \`type move\` and \`escrow\` change how the regions work together. Without \`--apply\` they only show what would change.
 
-This page is generated from the program. To update it, run \`npx vitest run --project unit apps/cli/program.spec.ts -u\`.
+This page is generated from the program. To update it, run \`npm run test:unit -- apps/cli/program.spec.ts -u\`.
 `;
 
 /** Options that the introduction explains. */

@@ -75,7 +75,7 @@ describe('the documents', () => {
   }
 
   it('show only commands and options that exist', () => {
-    const start = /^(node bin\/atoll\.js|npx @atoll\/cli|atoll) (?=[a-z])/;
+    const start = /^(node bin\/atoll\.js|npx --no -- atoll|atoll) (?=[a-z])/;
     const shown = pages.flatMap(({ path, text }) =>
       codeOf(text)
         .filter((line) => start.test(line.trim()))

@@ -177,8 +177,8 @@ describe('the published packages, installed outside the repository', () => {
   );
 
   it('have a command line', async () => {
-    expect(await run('npx', ['@atoll/cli', 'region', '--help'], tests)).toContain(
-      'kill all service processes',
-    );
+    expect(
+      await run('npx', ['--no', '--', 'atoll', '--output', 'text', 'region', '--help'], tests),
+    ).toContain('kill all service processes');
   }, 60_000);
 });

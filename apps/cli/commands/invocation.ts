@@ -3,7 +3,7 @@ import type { Output } from '../terminal/output.js';
 
 /** One run of the program. */
 export interface Invocation {
-  /** How the user started the program, such as `npx @atoll/cli`. For hints. */
+  /** How the user started the program, such as `npx --no -- atoll`. For hints. */
   readonly programName: string;
   /** Runs a command. Its result, or its error, becomes the exit code of the program. */
   run(work: (output: Output) => Promise<number>): Promise<void>;

@@ -7,6 +7,6 @@ it.each(['42', "'; echo other; '", '--endpoint=us=http://example.org', '$(echo o
   (id) => {
     const command = commandToShow({ type: 'cart', id }).replace('npx', 'printf "%s\\n"');
     const printed = execFileSync('sh', ['-c', command], { encoding: 'utf8' });
-    expect(printed.split('\n')).toEqual(['@atoll/cli', 'get', '--everywhere', '--', 'cart', id, '']);
+    expect(printed.split('\n')).toEqual(['--no', '--', 'atoll', 'get', '--everywhere', '--', 'cart', id, '']);
   },
 );

@@ -7,5 +7,5 @@ import type { EntityRef } from '@atoll/api/types.js';
  * pastes the command.
  */
 export function commandToShow({ type, id }: EntityRef): string {
-  return `npx @atoll/cli get --everywhere -- ${type} '${id.replaceAll("'", String.raw`'\''`)}'`;
+  return `npx --no -- atoll get --everywhere -- ${type} '${id.replaceAll("'", String.raw`'\''`)}'`;
 }
