@@ -35,6 +35,35 @@ describe('a register', () => {
     expect(broken(history)).toBe(1);
   });
 
+  it('may return the initial value and a write in progress to concurrent reads', () => {
+    const history = historyBuilder();
+    history.write('a', { during: [0, 10] });
+    history.read(null, { during: [1, 3] });
+    history.read('a', { during: [2, 4] });
+    history.write('b', { during: [11, 20] });
+    history.read('b', { during: [12, 13] });
+    expect(broken(history)).toBe(0);
+  });
+
+  it('never returns a value that was overwritten before the read', () => {
+    const history = historyBuilder();
+    history.write('a');
+    history.write('b');
+    history.read('a');
+    expect(broken(history)).toBe(1);
+  });
+
+  it('shows concurrent writes to all reads in one order', () => {
+    const history = historyBuilder();
+    history.write('a', { during: [0, 100] });
+    history.write('b', { during: [0, 100] });
+    history.read('a', { during: [10, 11] });
+    history.read('b', { during: [12, 13] });
+    expect(broken(history)).toBe(0);
+    history.read('a', { during: [14, 15] });
+    expect(broken(history)).toBe(1);
+  });
+
   it('may apply a write of unknown outcome late or never, but only once', () => {
     const history = historyBuilder();
     history.write('zero', { during: [0, 1] });

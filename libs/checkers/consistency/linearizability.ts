@@ -40,9 +40,9 @@ interface Lifted {
  * Searches for an order that respects real time: Wing and Gong's algorithm with memoized configurations (G. Lowe, "Testing for
  * linearizability", 2017). An operation of unknown outcome never returns, so it may take effect at any time after its call, or never.
  */
-export function checkPlace(history: PlaceHistory, stepsMax = stepsMaxDefault): LinearizabilityResult {
+export function checkPlace(history: Pick<PlaceHistory, 'model' | 'operations'>, stepsMax = stepsMaxDefault): LinearizabilityResult {
   const { model, operations } = history;
-  const head = entriesOf(history);
+  const head = entriesOf(operations);
   let open = operations.filter(({ unknown }) => !unknown).length;
   let state = initialState(model);
   const done = new Uint16Array(Math.ceil(operations.length / 16));
@@ -89,7 +89,7 @@ function toggle(done: Uint16Array, operation: number): void {
 }
 
 /** Calls and returns in order of time. At equal times calls come first: intervals are closed. */
-function entriesOf({ operations }: PlaceHistory): Entry {
+function entriesOf(operations: PlaceHistory['operations']): Entry {
   const moments: { readonly at: bigint | undefined; readonly entry: Entry }[] = [];
   for (const [operation, { invoked, completed }] of operations.entries()) {
     const returns: Entry = { operation, returns: undefined, previous: undefined, next: undefined };

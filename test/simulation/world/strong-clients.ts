@@ -1,9 +1,10 @@
+import { checkPlace } from '@atoll/checkers/consistency/linearizability.js';
+import type { PlaceOperation } from '@atoll/checkers/consistency/single-place.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { Command } from '@atoll/engine/ports/service.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { isLinearizable, type RegisterOperation } from '../checks/linearizable.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { callWithTimeout, runClients, submitWithRetries, submitOnce } from './client-calls.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
@@ -13,8 +14,16 @@ const strongType = 'seat';
 const field = 'owner';
 const seats: readonly EntityRef[] = ['s0', 's1', 's2', 's3'].map((id) => ({ type: strongType, id }));
 
-interface StrongOperation extends RegisterOperation {
+interface StrongOperation {
+  readonly kind: 'read' | 'write' | 'cas';
   readonly entity: EntityRef;
+  /** The value that was read or written. */
+  readonly value: string | undefined;
+  /** The value that a `cas` required. */
+  readonly expected?: string | undefined;
+  readonly invoked: number;
+  /** Infinity if the outcome is unknown. */
+  readonly completed: number;
   readonly mutationId?: string;
 }
 
@@ -98,23 +107,38 @@ export class StrongClients {
       const finals = databases.map((database) => valueIn(database, entity));
       if (new Set(finals).size > 1)
         throw new BrokenInvariant(`INV-4: ${entity.id} differs: ${finals.join()}`);
-      const end: RegisterOperation = {
+      const end: StrongOperation = {
         kind: 'read',
+        entity,
         value: finals[0],
         invoked: this.now,
         completed: this.now + 1,
       };
       const history = this.history.filter((operation) => operation.entity.id === entity.id);
-      if (!isLinearizable([...history, end]))
-        throw new BrokenInvariant(
-          `INV-11: the history of ${entity.id} is not linearizable: ${JSON.stringify(history)}`,
-        );
+      const result = checkPlace({ model: 'register', operations: [...history, end].map(toPlaceOperation) });
+      if (result !== 'linearizable')
+        throw new BrokenInvariant(`INV-11: the history of ${entity.id} is ${result}: ${JSON.stringify(history)}`);
     }
   }
 
   private get now(): number {
     return this.world.clock.monotonicMillis();
   }
+}
+
+function toPlaceOperation(operation: StrongOperation): PlaceOperation {
+  const { kind, value = null, expected = null, invoked, completed } = operation;
+  const nanoseconds = (millis: number): bigint => BigInt(Math.round(millis * 1e6));
+  const unknown = completed === Infinity;
+  return {
+    kind,
+    process: 0,
+    input: { read: null, write: value, cas: { expected, value } }[kind],
+    output: { read: value, write: null, cas: true }[kind],
+    unknown,
+    invoked: nanoseconds(invoked),
+    completed: unknown ? undefined : nanoseconds(completed),
+  };
 }
 
 function valueIn(database: MemoryDatabase, entity: EntityRef): string | undefined {
