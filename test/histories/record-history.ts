@@ -1,20 +1,20 @@
-import { setTimeout as pause } from 'node:timers/promises';
 import type { History } from '@atoll/checkers/history/history-line.js';
-import { openRecorder, type HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
-import { recordFinals } from '@atoll/checkers/workload/evidence.js';
-import { createWorkload } from '@atoll/checkers/workload/workload.js';
-import { awaitConvergence } from '@atoll/client';
 import type { FaultHarness } from '../integration/faults/fault-harness.js';
+import { until } from '../integration/until.js';
+import { EntityPool } from './entity-pool.js';
 import { FaultInjector } from './fault-injector.js';
 import type { FaultStep } from './fault-plans.js';
-import { startHistoryLoad, type HistoryLoad } from './history-clients.js';
+import { HistoryClient } from './history-client.js';
 import type { HistoryPlan } from './level-plans.js';
+import { Load } from './load.js';
+import { seeded } from './seeded.js';
 
 export interface HistoryRequest {
   readonly plan: HistoryPlan;
   /** Name of the run. Entity ids begin with it. */
   readonly run: string;
   readonly clients: number;
+  /** The run ends when the faults are over, and this many operations have succeeded or have an unknown outcome. */
   readonly operations: number;
   /** The run continues after `millisMax` until this many operations are done. Default: 0. */
   readonly operationsMin?: number;
@@ -29,14 +29,14 @@ export interface RecordOptions {
   readonly seed: number;
   /** The run ends after this time, even with fewer operations. */
   readonly millisMax: number;
-  /** All faults are over after this time, even if clients make little progress. Default: `millisMax`. */
+  /** The pauses between the faults take at most this time together, even if clients make little progress. Default: `millisMax`. */
   readonly faultsEndAfterMillis?: number;
 }
 
 /** A write without a definite result is retried in all regions for this long. Then its outcome is unknown. */
 const patienceMillis = 12_000;
-const convergeMillisMax = 90_000;
-const stepPollMillis = 25;
+/** On a slow machine a run ends after this many times `millisMax`, even below `operationsMin`. */
+const overtimeMax = 10;
 
 /**
  * Records a history for each request at the same time, under the same faults. After the faults it waits until all regions
@@ -46,53 +46,65 @@ export async function recordHistories(
   requests: readonly HistoryRequest[],
   options: RecordOptions,
 ): Promise<readonly History[]> {
-  const { harness, faults } = options;
-  const recorders = await Promise.all(requests.map(({ run, path }) => openRecorder(run, path)));
-  const loads = requests.map((request, index) =>
-    startLoad(request, recorders[index] as HistoryRecorder, options),
-  );
-  await injectFaults(faults, new FaultInjector(harness, recorders), () =>
-    Math.max(...loads.map((load) => load.progress())),
-  );
-  await Promise.all(loads.map(({ ended }) => ended));
-  await awaitConvergence(harness.clients, convergeMillisMax).catch(async (error: unknown) => {
-    throw new Error(`${String(error)}\n${await harness.diagnosis()}`, { cause: error });
-  });
-  for (const recorder of recorders) {
-    await Promise.all(harness.clients.map((client) => recordFinals(client, recorder)));
-    await recorder.close();
+  const { harness, faults, millisMax, faultsEndAfterMillis = millisMax } = options;
+  const runs = await Promise.all(requests.map((request) => startRun(request, options)));
+  const startedAt = performance.now();
+  const elapsed = (): number => performance.now() - startedAt;
+  const progress = (): number =>
+    Math.max(
+      elapsed() / faultsEndAfterMillis,
+      ...runs.map(({ done, request }) => done() / request.operations),
+    );
+  const isOver = ({ done, request: { operations, operationsMin = 0 } }: Run): boolean =>
+    done() >= operations || elapsed() > millisMax * (done() >= operationsMin ? 1 : overtimeMax);
+  try {
+    await injectFaults(
+      faults,
+      new FaultInjector(
+        harness,
+        runs.map(({ load }) => load.recorder),
+      ),
+      progress,
+    );
+    await Promise.all(runs.map((run) => until(() => isOver(run)).then(() => run.load.stop())));
+  } finally {
+    await Promise.all(runs.map(({ load }) => load.stop()));
   }
-  return recorders.map((recorder) => recorder.history());
+  return Promise.all(runs.map(({ load }) => load.finish(() => harness.diagnosis())));
 }
 
-function startLoad(
-  { plan, run, clients, operations, operationsMin = 0, perSecond }: HistoryRequest,
-  recorder: HistoryRecorder,
-  { harness, seed, millisMax, faultsEndAfterMillis = millisMax }: RecordOptions,
-): HistoryLoad {
-  return startHistoryLoad({
-    workload: createWorkload(recorder, harness.clients, patienceMillis),
-    plan,
-    regions: harness.regions,
-    run,
-    seed,
-    clients,
-    operations,
-    operationsMin,
-    perSecond,
-    millisMax,
-    progressMillisMax: faultsEndAfterMillis,
+interface Run {
+  readonly request: HistoryRequest;
+  readonly load: Load;
+  /** Number of operations that have succeeded or have an unknown outcome. */
+  readonly done: () => number;
+}
+
+async function startRun(request: HistoryRequest, { harness, seed }: RecordOptions): Promise<Run> {
+  const { plan, run, clients, perSecond, path } = request;
+  const load = await Load.open(run, path);
+  const pool = new EntityPool({ ...plan, run, draw: seeded(seed) });
+  let done = 0;
+  const turns = Array.from({ length: clients }, (_, index) => {
+    const recording = load.client(harness.clients, { patienceMillis, ...plan.clientOptions(index) });
+    const client = new HistoryClient(recording, index, { plan, pool, regions: harness.regions, seed });
+    return async () => {
+      if ((await client.act()) !== 'fail') done += 1;
+    };
   });
+  load.repeat(turns, perSecond);
+  return { request, load, done: () => done };
 }
 
-/** Runs all steps, even if the loads end early, because later steps repair what earlier ones broke. */
+/** The time that a step takes, such as the start of a server, does not shorten the pause after it. */
 async function injectFaults(
   steps: readonly FaultStep[],
   faults: FaultInjector,
   progress: () => number,
 ): Promise<void> {
-  for (const { at, act } of steps) {
-    while (progress() < at) await pause(stepPollMillis);
+  for (const [index, { at, act }] of steps.entries()) {
+    const due = progress() + at - (steps[index - 1]?.at ?? 0);
+    await until(() => progress() >= due);
     await act(faults);
   }
 }

@@ -14,9 +14,10 @@ import { atollProgram } from '../../libs/testing/atoll-program.js';
 import { freePort } from '../api/free-port.js';
 import type declaration from '../histories/declaration.js';
 import { compiledModule } from '../paths.js';
+import { Load } from '../histories/load.js';
 import { isFullSize, sized } from '../scenario-size.js';
+import { addNoteClients, expectConsistentNotes } from './note-clients.js';
 import { execute } from './own-database.js';
-import { RecordedLoad } from './recorded-load.js';
 import { until } from './until.js';
 
 const millisMax = 300_000;
@@ -26,7 +27,7 @@ const copyRunsMillis = sized({ short: 0, full: 60_000 });
 
 let atoll: TestAtoll<typeof declaration, string>;
 let stack: DevStack;
-let load: RecordedLoad;
+let load: Load;
 /** Beside the data of the stack, which its Postgres user may enter. */
 let directory: string;
 const children: ChildProcess[] = [];
@@ -142,10 +143,10 @@ it.each(sized({ short: ['without'], full: ['without', 'with'] }))(
     // As a leader, eu would create events for the clients of other regions.
     await atoll.handOver('us');
     await atoll.in['eu']!.tally.change(later, { field: 'count', op: 'increment', by: 1 });
-    load = await RecordedLoad.open(later);
+    load = await Load.open(later);
     for (const region of regions) {
       const client = createRegionClient({ region, url: atoll.regions[region]! });
-      load.addClients(client, { writes: region !== 'eu' || writes });
+      addNoteClients(load, client, { writes: region !== 'eu' || writes });
     }
     await load.untilAllSucceed();
 
@@ -172,7 +173,7 @@ it.each(sized({ short: ['without'], full: ['without', 'with'] }))(
     ]);
     expect(refusal).toMatchObject(stopped);
     await atoll.in['eu']!.tally.change(later, { field: 'count', op: 'increment', by: 1 });
-    await load.stopAndCheck();
+    await expectConsistentNotes(load);
   },
   millisMax,
 );

@@ -1,11 +1,12 @@
 import { afterAll, afterEach, beforeAll, expect, inject, it } from 'vitest';
 import { createRegionClient, newMutationId, RequestRefused, type RegionClient } from '@atoll/client';
 import { startStack, type OwnedDevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
+import { Load } from '../histories/load.js';
 import { isFullSize, sized } from '../scenario-size.js';
 import type {} from './global-setup.js';
+import { addNoteClients, expectConsistentNotes, metricOf } from './note-clients.js';
 import { execute } from './own-database.js';
 import { until } from './until.js';
-import { metricOf, RecordedLoad } from './recorded-load.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
@@ -25,7 +26,7 @@ const pages = Array.from({ length: sized({ short: 2, full: 20 }) }, (_, page) =>
 let ownStack: OwnedDevStack | undefined;
 let stack: StackDescriptor;
 let suite: FaultHarness;
-let load: RecordedLoad;
+let load: Load;
 
 // The shared stack has three regions. The full size uses their servers, and starts those of a fourth.
 beforeAll(async () => {
@@ -58,8 +59,8 @@ async function startUnderLoad(regions: readonly string[], members = regions): Pr
     const changes = ids.map((id) => ({ type: 'tally', id, operations, mutationId: newMutationId(region) }));
     await clientOf(region).batch(changes, { acks: '1' });
   }
-  load = await RecordedLoad.open('load');
-  for (const region of regions) load.addClients(clientOf(region));
+  load = await Load.open('load');
+  for (const region of regions) addNoteClients(load, clientOf(region));
   await load.untilAllSucceed();
 }
 
@@ -105,7 +106,7 @@ async function join(region: string, copyOf?: string): Promise<void> {
   };
   for (const ids of pages.toReversed()) expect(await readPage(ids), `not found in ${region}`).toEqual([]);
   expect(refused, 'reads before it served').toBeGreaterThan(0);
-  load.addClients(client);
+  addNoteClients(load, client);
   await load.untilAllSucceed();
 }
 
@@ -115,7 +116,7 @@ it(
     await startUnderLoad(['us', 'eu'], three);
     await join('ap');
     if (isFullSize) await join(fourth);
-    await load.stopAndCheck();
+    await expectConsistentNotes(load);
   },
   millisMax,
 );
@@ -139,7 +140,7 @@ it(
     // Each other region may send an event that is missing.
     expect(fetched).toBeLessThanOrEqual(lacked * regions.length);
     expect(fetched).toBeLessThan(copied);
-    await load.stopAndCheck();
+    await expectConsistentNotes(load);
   },
   millisMax,
 );

@@ -30,6 +30,8 @@ export interface ClientOptions {
   readonly maxWaitMillis?: number;
   /** How long a write is retried. Default: that of the workload. */
   readonly patienceMillis?: number;
+  /** Failed attempts of a write in one region before the next region gets it. Default: that of `retryWrite`. */
+  readonly triesPerRegion?: number;
 }
 
 /** A field to read. */
@@ -290,8 +292,11 @@ class RecordingClient implements SequentialClient {
     const { workload, options } = this;
     const invoked = workload.recorder.nanoseconds();
     const clients = [region, ...others].map((name) => clientOf(workload, name));
-    const deadlineMillis = options.patienceMillis ?? workload.patienceMillis;
-    const end = await retryWrite(clients, send, { timeoutMillis: deadlineMillis });
+    const { patienceMillis = workload.patienceMillis, triesPerRegion } = options;
+    const end = await retryWrite(clients, send, {
+      timeoutMillis: patienceMillis,
+      ...(triesPerRegion === undefined ? {} : { triesPerRegion }),
+    });
     if (end.kind === 'ok') this.#absorb(end.write.session);
     const line = recordWrite(workload, {
       process: this.#process,

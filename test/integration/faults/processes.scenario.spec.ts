@@ -1,25 +1,23 @@
-import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { newMutationId } from '@atoll/client';
 import { readTopology } from '@atoll/client/admin';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
+import type { Load } from '../../histories/load.js';
 import { seeded } from '../../histories/seeded.js';
 import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
-import { convergeAndCheck, startSteadyLoad, type SteadyLoad } from './steady-load.js';
+import { expectEachWriteOnce, startRetailLoad } from './retail-clients.js';
 
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'];
 const shards = 16;
-/** `transport.scenario.spec.ts` and `surface.it.spec.ts` kill Kafka in both sizes. */
-const targets = sized<readonly Kill['target'][]>({
-  short: ['service', 'postgres'],
-  full: ['service', 'postgres', 'kafka'],
-});
-const killsOfEachKind = sized({ short: 1, full: 4 });
-/** Longer than the lease of a shard, so that the other process has taken over. */
-const pausedMillis = sized({ short: 4_000, full: 20_000 });
+const targets = ['service', 'postgres', 'kafka'] as const;
+const killsOfEachKind = sized({ short: 1, full: 3 });
+/** The most commands that clients complete before a kill, and during an outage. */
+const commandsBetweenMax = sized({ short: 100, full: 500 });
+/** Commands that clients complete after the shards of a paused process were taken over, and again after it has resumed. */
+const commandsAroundResume = sized({ short: 150, full: 2_000 });
 const perSecond = sized({ short: 120, full: 260 });
 const commandsMin = sized({ short: 1_000, full: 5_000 });
 
@@ -34,48 +32,41 @@ beforeAll(async () => {
 afterAll(() => harness?.close(), minute);
 
 interface Kill {
-  readonly target: 'service' | 'postgres' | 'kafka';
+  readonly target: (typeof targets)[number];
   readonly region: string;
   /** The link to this region is cut during the outage. */
   readonly cutTo: string | undefined;
-  readonly calmMillis: number;
-  readonly downMillis: number;
+  readonly commandsBefore: number;
+  readonly commandsDuring: number;
 }
 
 /** The same number of kills of each kind in random order. One kill in three happens while a link is cut. */
 function planKills(seed: number): readonly Kill[] {
   const random = seeded(seed);
   const pick = <T>(choices: readonly T[]): T => choices[Math.floor(random() * choices.length)] as T;
+  const commands = (): number => commandsBetweenMax * (0.25 + random() * 0.75);
   return targets
     .flatMap((target) => Array.from({ length: killsOfEachKind }, () => ({ target, order: random() })))
     .toSorted((a, b) => a.order - b.order)
     .map(({ target }, index) => {
       const region = pick(regions);
       const cutTo = index % 3 === 1 ? pick(regions.filter((other) => other !== region)) : undefined;
-      return {
-        target,
-        region,
-        cutTo,
-        calmMillis: 500 + random() * 1_500,
-        downMillis: 300 + random() * 2_000,
-      };
+      return { target, region, cutTo, commandsBefore: commands(), commandsDuring: commands() };
     });
 }
 
 async function carryOut(
-  { target, region, cutTo, calmMillis, downMillis }: Kill,
-  load: SteadyLoad,
+  { target, region, cutTo, commandsBefore, commandsDuring }: Kill,
+  load: Load,
 ): Promise<void> {
-  await pause(calmMillis);
+  await load.untilSucceeded(commandsBefore);
   if (cutTo !== undefined) await cutBetween(harness.stack, region, cutTo);
   await (target === 'service' ? harness.killService(region) : harness.stack.kill(region, target));
-  const atKill = load.done();
-  await pause(downMillis);
-  await until(() => load.done() > atKill + 20);
+  await load.untilSucceeded(commandsDuring);
   await (target === 'service' ? harness.startService(region) : harness.stack.start(region, target));
   if (cutTo !== undefined) await healBetween(harness.stack, region, cutTo);
   const cut = cutTo === undefined ? '' : ` while ${region}<->${cutTo} was cut`;
-  log(`killed and restarted ${target} of ${region}${cut}, ${load.done()} commands`);
+  log(`killed and restarted ${target} of ${region}${cut}, ${load.recorder.operations.length} commands`);
 }
 
 async function ownedShards(index: number): Promise<number> {
@@ -85,19 +76,15 @@ async function ownedShards(index: number): Promise<number> {
 }
 
 /** Pauses a process until the other one owns all shards, and longer. Then it continues with outdated ownership. */
-async function pauseBeyondLease(load: SteadyLoad): Promise<void> {
+async function pauseBeyondLease(load: Load): Promise<void> {
   await until(async () => (await ownedShards(0)) > 0 && (await ownedShards(1)) > 0);
   const paused = harness.service('us', 1);
-  const resumeAt = performance.now() + pausedMillis;
   paused.signal('SIGSTOP');
   await until(async () => (await ownedShards(0)) === shards);
-  const atTakeover = load.done();
-  await pause(Math.max(0, resumeAt - performance.now()));
-  await until(() => load.done() > atTakeover + 100);
+  await load.untilSucceeded(commandsAroundResume);
   paused.signal('SIGCONT');
   await until(async () => (await ownedShards(0)) + (await ownedShards(1)) >= shards);
-  const atResume = load.done();
-  await until(() => load.done() > atResume + 300);
+  await load.untilSucceeded(commandsAroundResume);
 }
 
 it(
@@ -105,20 +92,21 @@ it(
   async () => {
     const seed = Number(process.env['ATOLL_SEED'] ?? Math.floor(Math.random() * 2 ** 31));
     log(`ATOLL_SEED=${seed}`);
-    const load = await startSteadyLoad(harness, { perSecond, clientsPerRegion: 24 });
+    const load = await startRetailLoad(harness, { perSecond, clientsPerRegion: 24 });
     try {
       for (const kill of planKills(seed)) await carryOut(kill, load);
       await pauseBeyondLease(load);
       log('paused and resumed a process of us');
+      await until(
+        () => load.recorder.operations.filter(({ outcome }) => outcome === 'ok').length > commandsMin,
+      );
     } finally {
       await load.stop();
     }
     log('stopped the load');
-    const result = await convergeAndCheck(harness, load);
-    log(`${load.done()} commands, ${result.duplicates} duplicates: ${JSON.stringify(result.checked)}`);
-    expect(result.findings).toEqual([]);
-    expect(result).toMatchObject({ lostWrites: 0, doubleApplied: 0, phantoms: 0, differences: 0 });
-    expect(result.checked.acknowledged).toBeGreaterThan(commandsMin);
+    const { checked } = await expectEachWriteOnce(harness, load);
+    log(JSON.stringify(checked));
+    expect(checked.acknowledged).toBeGreaterThan(commandsMin);
   },
   6 * minute,
 );

@@ -36,7 +36,8 @@ async function readTopic(cluster: Kafka, topic: string): Promise<readonly Record
   const records: Record[] = [];
   if (ends.size === 0) return records;
   const { promise: whole, resolve } = Promise.withResolvers<void>();
-  const consumer = cluster.consumer({ groupId: `fault-harness-${Math.random()}` });
+  // `disconnect` waits for the fetch in progress.
+  const consumer = cluster.consumer({ groupId: `fault-harness-${Math.random()}`, maxWaitTimeInMs: 100 });
   await consumer.connect();
   await consumer.subscribe({ topic, fromBeginning: true });
   await consumer.run({

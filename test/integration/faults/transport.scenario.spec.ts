@@ -5,7 +5,7 @@ import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
-import { convergeAndCheck, startSteadyLoad, type SteadyLoad } from './steady-load.js';
+import { expectEachWriteOnce, startRetailLoad } from './retail-clients.js';
 import { partitionFile, republishTopic, resetConsumerOffsets } from './topic-tools.js';
 
 const minute = 60_000;
@@ -13,10 +13,10 @@ const regions = ['us', 'eu', 'ap'];
 const pairs = regions.flatMap((cluster) =>
   regions.filter((origin) => origin !== cluster).map((origin) => ({ cluster, origin })),
 );
-/** Topics whose records are published again: that of each region on each other cluster, or one. */
-const republished = sized({ short: pairs.slice(0, 1), full: pairs });
-const perSecond = sized({ short: 120, full: 220 });
-const commandsDuringCut = sized({ short: 200, full: 800 });
+/** Topics whose records are published again. Each region has one on each other cluster. */
+const republished = pairs.slice(0, sized({ short: 1, full: pairs.length }));
+const perSecond = sized({ short: 200, full: 220 });
+const commandsDuringCut = sized({ short: 200, full: 2_000 });
 
 let harness: FaultHarness;
 beforeAll(async () => {
@@ -27,11 +27,6 @@ afterAll(() => harness?.close(), minute);
 async function waitFor(condition: () => Promise<boolean>): Promise<void> {
   await until(condition, { millisMax: minute, diagnosis: () => harness.diagnosis() });
 }
-
-const commandsMore = async (load: SteadyLoad, count: number): Promise<void> => {
-  const before = load.done();
-  await until(() => load.done() > before + count);
-};
 
 async function redeliverAll(region: string): Promise<void> {
   await waitFor(async () => (await harness.counter(region, 'events_received_total')) > 100);
@@ -45,9 +40,9 @@ async function redeliverAll(region: string): Promise<void> {
 it(
   'loses nothing and applies nothing twice when topics are redelivered, records repeated and links cut in one direction',
   async () => {
-    const load = await startSteadyLoad(harness, { perSecond, clientsPerRegion: 6 });
+    const load = await startRetailLoad(harness, { perSecond, clientsPerRegion: 6 });
     try {
-      await commandsMore(load, 300);
+      await load.untilSucceeded(300);
       await redeliverAll('eu');
       for (const topic of republished) {
         const before = await harness.counter(topic.cluster, 'events_redelivered_total');
@@ -58,21 +53,13 @@ it(
         await waitFor(isRedelivered);
       }
       await cutBetween(harness.stack, 'us', 'eu', true);
-      await commandsMore(load, commandsDuringCut);
+      await load.untilSucceeded(commandsDuringCut);
       await healBetween(harness.stack, 'us', 'eu');
-      await commandsMore(load, 200);
+      await load.untilSucceeded(200);
     } finally {
-      // The next test's recorder does not know the commands of this load.
       await load.stop();
     }
-    const result = await convergeAndCheck(harness, load);
-    expect(result).toMatchObject({
-      lostWrites: 0,
-      doubleApplied: 0,
-      phantoms: 0,
-      differences: 0,
-      findings: [],
-    });
+    await expectEachWriteOnce(harness, load);
   },
   5 * minute,
 );

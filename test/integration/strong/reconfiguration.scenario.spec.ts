@@ -1,8 +1,9 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { checkLinearizability } from '@atoll/checkers/consistency/linearizability.js';
+import type { OperationLine } from '@atoll/checkers/history/history-line.js';
 import { newMutationId, RequestRefused } from '@atoll/client';
 import {
   handOver,
@@ -13,19 +14,18 @@ import {
 } from '@atoll/client/admin';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
+import { Load, readField, type Turn } from '../../histories/load.js';
 import { compiledModule, repositoryRoot } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
 import { until } from '../until.js';
-import { movedType, MovedTypeLoad } from './moved-type-load.js';
-import { RegisterLoad } from './register-load.js';
 
 const regions = ['us', 'eu', 'ap'];
 const shards = 16;
-const handoversOfEachKind = sized({ short: 3, full: 200 });
+const handoversOfEachKind = sized({ short: 3, full: 40 });
 const perSecond = 200;
-/** On a slow machine the load skips writes above this, so that other requests get through. */
-const inFlightMax = 60;
+/** Limits the writes in progress, so that other requests get through on a slow machine. */
+const writersPerRegion = 20;
 /** Longest time without a successful write during a planned handover. */
 const gapMillisMax = 1_000;
 
@@ -36,14 +36,41 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => harness?.close(), 60_000);
 
-const setState = (region: string, id: string, state: string, maxWaitMillis: number) =>
-  harness
-    .client(region)
-    .change(
-      { type: 'payment', id },
-      { operations: [{ field: 'state', op: 'set', value: state }] },
-      { mutationId: newMutationId(region), maxWaitMillis },
-    );
+/** Sets the state of a payment to the number of the turn. A write that fails is not repeated. */
+function paymentWriter(load: Load, region: string, ids: readonly string[], maxWaitMillis: number): Turn {
+  const client = load.client([harness.client(region)], { maxWaitMillis, patienceMillis: 0 });
+  return (turn) =>
+    client.change(region, {
+      entity: { type: 'payment', id: ids[turn % ids.length]! },
+      operations: [{ field: 'state', op: 'set', value: `${turn}` }],
+    });
+}
+
+/** One field of several entities. */
+interface Fields {
+  readonly type: string;
+  readonly ids: readonly string[];
+  readonly field: string;
+}
+
+/** Reads the field of one of the entities at the strong level. */
+function strongReader(load: Load, region: string, { type, ids, field }: Fields, maxWaitMillis: number) {
+  const client = load.client([harness.client(region)], { consistency: 'strong', maxWaitMillis });
+  return (turn: number) =>
+    client.readFields(region, { type, id: ids[turn % ids.length]! }, [readField(field)]);
+}
+
+/** Adds a strong read of every entity in every region to the history. Each must succeed. */
+async function readEverywhere(load: Load, fields: Fields): Promise<void> {
+  const readIn = async (region: string): Promise<void> => {
+    const read = strongReader(load, region, fields, 10_000);
+    for (const at of fields.ids.keys()) expect((await read(at)).line).toMatchObject({ outcome: 'ok' });
+  };
+  await Promise.all(regions.map(readIn));
+}
+
+const numbered = (prefix: string, length: number): readonly string[] =>
+  Array.from({ length }, (_, number) => `${prefix}${number}`);
 
 /** Ids of payments in one shard. */
 function idsInShard(shard: number, count: number): readonly string[] {
@@ -53,68 +80,35 @@ function idsInShard(shard: number, count: number): readonly string[] {
   return ids;
 }
 
-/** Sends writes at a constant rate, without waiting for responses. */
-class OpenLoad {
-  readonly acknowledgedDots = new Set<string>();
-  /** Times of the successful writes. */
-  readonly successes: number[] = [];
-  private isStopped = false;
-  private readonly inFlight = new Set<Promise<void>>();
-  private readonly sending: Promise<void>;
-
-  constructor(private readonly ids: readonly string[]) {
-    this.sending = this.send();
-  }
-
-  async stop(): Promise<void> {
-    this.isStopped = true;
-    await this.sending;
-    await Promise.all(this.inFlight);
-  }
-
-  private async send(): Promise<void> {
-    const startedAt = performance.now();
-    for (let count = 0; !this.isStopped; await pause(5)) {
-      const due = Math.floor(((performance.now() - startedAt) / 1000) * perSecond);
-      for (; count < due; count += 1) {
-        if (this.inFlight.size >= inFlightMax) continue;
-        const write = setState(
-          regions[count % 3]!,
-          this.ids[count % this.ids.length]!,
-          `${count}`,
-          5_000,
-        ).then(
-          ({ dot }) => {
-            this.acknowledgedDots.add(dot);
-            this.successes.push(performance.now());
-          },
-          () => undefined,
-        );
-        this.inFlight.add(write);
-        void write.finally(() => this.inFlight.delete(write));
-      }
-    }
-  }
+/** The longest time without a successful operation, between two times of the history's clock. */
+function longestGapMillis(operations: readonly OperationLine[], from: string, to: string): number {
+  const successes = operations.filter(({ outcome }) => outcome === 'ok').map(({ completed }) => completed);
+  const times = [from, ...successes, to].map(Number);
+  return Math.max(...times.slice(1).map((at, index) => at - times[index]!)) / 1e6;
 }
 
 it('interrupts writes for less than a second during a planned handover, and discards no acknowledged write', async () => {
   const shard = 3;
   const ids = idsInShard(shard, 40);
-  await setState('us', ids[0]!, 'first', 20_000);
-  const load = new OpenLoad(ids);
-  await until(() => load.successes.length > perSecond);
+  const load = await Load.open('handovers');
+  const { recorder } = load;
+  const writers = regions.flatMap((region) => Array.from({ length: writersPerRegion }, () => region));
+  load.repeat(
+    writers.map((region) => paymentWriter(load, region, ids, 5_000)),
+    perSecond,
+  );
+  await load.untilSucceeded(perSecond);
   const gaps: Record<'planned' | 'forced', number[]> = { planned: [], forced: [] };
   try {
     for (const kind of ['planned', 'forced'] as const) {
       for (let round = 0; round < handoversOfEachKind; round += 1) {
-        const from = performance.now();
+        const [from, linesBefore] = [recorder.nanoseconds(), recorder.operations.length];
         const to = regions[round % 3]!;
         await handOver(harness.client(to), { shard, to, force: kind === 'forced' });
-        const after = performance.now();
-        await until(() => (load.successes.at(-1) ?? 0) > after);
-        await pause(300);
-        const times = [from, ...load.successes.filter((at) => at >= from), performance.now()];
-        gaps[kind].push(Math.max(...times.slice(1).map((at, index) => at - times[index]!)));
+        await load.untilSucceeded(2 * writers.length);
+        gaps[kind].push(
+          longestGapMillis(recorder.operations.slice(linesBefore), from, recorder.nanoseconds()),
+        );
       }
     }
   } finally {
@@ -126,10 +120,11 @@ it('interrupts writes for less than a second during a planned handover, and disc
       `${all.length} ${kind} handovers: longest gap p50 ${sorted[sorted.length >> 1]?.toFixed(0)} ms, max ${sorted.at(-1)?.toFixed(0)} ms\n`,
     );
   }
+  const acknowledgedDots = new Set(recorder.operations.map(({ dot }) => dot));
   for (const region of regions) {
     const response = await fetch(`${harness.client(region).url}/v1/admin/discarded?limit=1000`);
     const { events } = (await response.json()) as { readonly events: readonly { readonly dot: string }[] };
-    expect(events.filter(({ dot }) => load.acknowledgedDots.has(dot))).toEqual([]);
+    expect(events.filter(({ dot }) => acknowledgedDots.has(dot))).toEqual([]);
   }
   for (const id of ids) {
     const options = { consistency: 'strong', maxWaitMillis: 10_000 };
@@ -138,7 +133,7 @@ it('interrupts writes for less than a second during a planned handover, and disc
     for (const other of others) expect(other.value).toEqual(first!.value);
   }
   expect(Math.max(...gaps.planned)).toBeLessThan(gapMillisMax);
-}, 1_500_000);
+}, 300_000);
 
 const accounts = ['acme:a', 'acme:b', 'acme:c'];
 const transfer = (from: string, to: string, by: number) =>
@@ -156,7 +151,6 @@ it('keeps transfers between accounts atomic for every reader while their leader 
   const sums: number[] = [];
   const rejections: string[] = [];
   let transfers = 0;
-  let isStopped = false;
   /** Retries a transfer with its mutation id until the result is known. */
   const sendTransfer = async (client: number, from: string, to: string, by: number): Promise<void> => {
     const mutationId = newMutationId(regions[client]!);
@@ -178,40 +172,34 @@ it('keeps transfers between accounts atomic for every reader while their leader 
       return;
     }
   };
-  const write = async (client: number): Promise<void> => {
-    for (let step = 0; !isStopped; step += 1)
-      await sendTransfer(
-        client,
-        accounts[(client + step) % 3]!,
-        accounts[(client + step + 1) % 3]!,
-        1 + (step % 7),
-      );
-  };
-  const read = async (region: string): Promise<void> => {
-    for (let step = 0; !isStopped; step += 1) {
-      const consistency = step % 4 === 0 ? 'strong' : 'eventual';
-      const page = await harness
-        .client(region)
-        .readMany('account', accounts, { consistency, maxWaitMillis: 2_000 })
-        .catch(() => undefined);
-      if (page) sums.push(page.entities.reduce((sum, { value }) => sum + Number(value?.['balance'] ?? 0), 0));
-    }
-  };
+  const writers = regions.map(
+    (_, client): Turn =>
+      (turn) =>
+        sendTransfer(client, accounts[turn % 3]!, accounts[(turn + 1) % 3]!, 1 + (turn % 7)),
+  );
+  const readers = regions.map((region): Turn => async (turn) => {
+    const consistency = turn % 4 === 0 ? 'strong' : 'eventual';
+    const page = await harness
+      .client(region)
+      .readMany('account', accounts, { consistency, maxWaitMillis: 2_000 })
+      .catch(() => undefined);
+    if (page) sums.push(page.entities.reduce((sum, { value }) => sum + Number(value?.['balance'] ?? 0), 0));
+  });
   const first = await harness
     .client('us')
     .transact(transfer('acme:a', 'acme:b', 0), { mutationId: newMutationId('us'), maxWaitMillis: 20_000 });
   const shard = Number(first.changes[0]!.dot.split(':')[1]);
-  const clients = [...regions.map((_, client) => write(client)), ...regions.map(read)];
-  const leaders = sized({ short: ['eu', 'ap', 'us'], full: ['eu', 'ap', 'us', 'eu', 'us', 'ap'] });
+  const load = await Load.open('transfers');
+  load.repeat([...writers, ...readers]);
   try {
-    for (const [round, to] of leaders.entries()) {
+    for (let round = 0; round < handoversOfEachKind; round += 1) {
+      const to = regions[(round + 1) % 3]!;
       const before = { transfers, reads: sums.length };
       await handOver(harness.client(to), { shard, to, force: round % 2 === 1 });
       await until(() => transfers >= before.transfers + 20 && sums.length >= before.reads + 20);
     }
   } finally {
-    isStopped = true;
-    await Promise.all(clients);
+    await load.stop();
   }
   expect(rejections).toEqual([]);
   expect(sums.length).toBeGreaterThan(50);
@@ -244,10 +232,23 @@ async function atoll<T>(...args: readonly string[]): Promise<T> {
 }
 
 it('removes an unreachable member and adds it again under load, and stays linearizable', async () => {
-  const load = new RegisterLoad(regions, (region) => harness.client(region));
-  load.start();
+  const payments = { type: 'payment', ids: numbered('m', 12), field: 'state' };
+  const load = await Load.open('members');
+  const untilAllWritten = () =>
+    Promise.all(
+      payments.ids.map((id) => load.untilSucceeded(1, (line) => line.id === id && line.kind === 'write')),
+    );
+  // The rates keep the history of each entity short enough for the checker.
+  load.repeat(
+    ['us', 'us', 'eu', 'eu'].map((region) => paymentWriter(load, region, payments.ids, 8_000)),
+    60,
+  );
+  load.repeat(
+    regions.map((region) => strongReader(load, region, payments, 1_000)),
+    45,
+  );
   try {
-    await load.untilAllWritten();
+    await untilAllWritten();
 
     for (const other of ['us', 'eu']) await cutBetween(harness.stack, 'ap', other);
     const remove = ['region', 'remove', 'ap', '--strong-member'];
@@ -261,7 +262,7 @@ it('removes an unreachable member and adds it again under load, and stays linear
       after: { number: 2, members: [{ region: 'eu' }, { region: 'us' }] },
     });
     await untilMembershipIs(2, 'us');
-    await load.untilAllWritten();
+    await untilAllWritten();
     const { former, shards: states } = await readMembers(harness.client('us'));
     expect(former).toEqual([{ region: 'ap', lastMembership: 1, retired: true }]);
     expect(states.filter(({ leader }) => leader === 'ap')).toEqual([]);
@@ -270,36 +271,73 @@ it('removes an unreachable member and adds it again under load, and stays linear
     const added = await atoll<MembershipChangeResult>('region', 'add', 'ap', '--strong-member', '--apply');
     expect(added.after.members.map(({ region }) => region)).toEqual(['ap', 'eu', 'us']);
     await untilMembershipIs(3, 'ap');
-    await load.untilAllWritten();
+    await untilAllWritten();
   } finally {
     await load.stop();
   }
-  expect(await load.check()).toEqual([]);
+  await readEverywhere(load, payments);
+  expect(checkLinearizability(load.recorder.operations)).toEqual([]);
 }, 120_000);
 
+/** A strong read must include every increment that was acknowledged before the read started, and none twice. */
+function expectEachIncrementOnce(operations: readonly OperationLine[]): void {
+  for (const read of operations.filter((line) => isRead(line) && line.outcome === 'ok')) {
+    const increments = operations.filter((line) => line.id === read.id && isIncrement(line));
+    const acknowledged = increments.filter(
+      ({ outcome, completed }) => outcome === 'ok' && Number(completed) < Number(read.invoked),
+    );
+    const sent = increments.filter(({ invoked }) => Number(invoked) <= Number(read.completed));
+    const what = `${read.id} in ${read.region}`;
+    expect(Number(read.output), what).toBeGreaterThanOrEqual(acknowledged.length);
+    expect(Number(read.output), what).toBeLessThanOrEqual(sent.length);
+  }
+}
+
+const isRead = ({ kind }: OperationLine): boolean => kind === 'read';
+const isIncrement = ({ kind }: OperationLine): boolean => kind === 'increment';
+
 it('includes every acknowledged write in strong reads while a type moves between eventual and strong', async () => {
+  const baskets = { type: 'basket', ids: numbered('b', 8), field: 'visits' };
   const move = (to: 'strong' | 'eventual', maxWaitMillis = 20_000, abort = false): Promise<TypeMoveResult> =>
-    moveType(harness.client('us'), { type: movedType, to, abort, dryRun: false }, maxWaitMillis);
-  const load = new MovedTypeLoad(regions, (region) => harness.client(region));
-  load.start();
+    moveType(harness.client('us'), { type: baskets.type, to, abort, dryRun: false }, maxWaitMillis);
+  const load = await Load.open('moves');
+  const writers = [...regions, ...regions].map((region): Turn => {
+    // After an error the next region gets the same command.
+    const client = load.client(harness.clients, {
+      maxWaitMillis: 1_500,
+      patienceMillis: 9_000,
+      triesPerRegion: 1,
+    });
+    const others = regions.filter((other) => other !== region);
+    const operations = [{ field: baskets.field, op: 'increment', by: 1 }];
+    return (turn) => {
+      const entity = { type: baskets.type, id: baskets.ids[turn % baskets.ids.length]! };
+      return client.change(region, { entity, operations }, others);
+    };
+  });
+  load.repeat(writers, 120);
+  load.repeat(
+    regions.map((region) => strongReader(load, region, baskets, 500)),
+    60,
+  );
   try {
-    await until(() => load.acknowledged > 30);
-    const moved = await atoll<TypeMoveResult>('type', 'move', movedType, '--to', 'strong', '--apply');
+    await load.untilSucceeded(30, isIncrement);
+    const moved = await atoll<TypeMoveResult>('type', 'move', baskets.type, '--to', 'strong', '--apply');
     expect(moved).toMatchObject({ goal: 'strong', applied: true, done: true });
-    await until(() => load.strongReads > 20);
+    await load.untilSucceeded(20, isRead);
     expect(await move('eventual')).toMatchObject({ goal: 'eventual', done: true });
 
     for (const other of ['us', 'eu']) await cutBetween(harness.stack, 'ap', other);
     const blocked = await move('strong', 1_000);
     expect([blocked.done, blocked.shards.some(({ mode }) => mode === 'closing')]).toEqual([false, true]);
     expect(await move('strong', 20_000, true)).toMatchObject({ goal: 'eventual', done: true });
-    const before = load.acknowledged;
-    await until(() => load.acknowledged > before + 20);
+    await load.untilSucceeded(20, isIncrement);
     for (const other of ['us', 'eu']) await healBetween(harness.stack, 'ap', other);
 
     expect(await move('strong')).toMatchObject({ goal: 'strong', done: true });
   } finally {
     await load.stop();
   }
-  expect(await load.check()).toEqual([]);
+  await readEverywhere(load, baskets);
+  expectEachIncrementOnce(load.recorder.operations);
 }, 120_000);

@@ -117,7 +117,9 @@ export class StrongClients {
       const history = this.history.filter((operation) => operation.entity.id === entity.id);
       const result = checkPlace({ model: 'register', operations: [...history, end].map(toPlaceOperation) });
       if (result !== 'linearizable')
-        throw new BrokenInvariant(`INV-11: the history of ${entity.id} is ${result}: ${JSON.stringify(history)}`);
+        throw new BrokenInvariant(
+          `INV-11: the history of ${entity.id} is ${result}: ${JSON.stringify(history)}`,
+        );
     }
   }
 

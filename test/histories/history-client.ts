@@ -1,71 +1,12 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import { paceOf } from '@atoll/checkers/workload/progress.js';
-import {
-  startClient,
-  type SequentialClient,
-  type FieldRead,
-} from '@atoll/checkers/workload/sequential-client.js';
-import { wasDenied, type Workload } from '@atoll/checkers/workload/workload.js';
+import type { SequentialClient, FieldRead } from '@atoll/checkers/workload/sequential-client.js';
+import { wasDenied } from '@atoll/checkers/workload/workload.js';
 import type { Outcome } from '@atoll/checkers/history/history-line.js';
 import { seeded, type Draw } from './seeded.js';
-import { EntityPool, type EntityKind, type PooledEntity } from './entity-pool.js';
+import type { EntityKind, EntityPool, PooledEntity } from './entity-pool.js';
 import type { HistoryPlan } from './level-plans.js';
-
-export interface HistoryLoadOptions {
-  readonly plan: HistoryPlan;
-  readonly workload: Workload;
-  readonly regions: readonly string[];
-  readonly run: string;
-  readonly seed: number;
-  readonly clients: number;
-  /** Clients stop after this many successful or unknown operations. */
-  readonly operations: number;
-  readonly perSecond: number;
-  /** Clients also stop after this time, if `operationsMin` operations are done. */
-  readonly millisMax: number;
-  readonly operationsMin: number;
-  /** `progress` reaches 1 after this time, even if few operations are done. */
-  readonly progressMillisMax: number;
-}
-
-export interface HistoryLoad {
-  /** From 0 to 1 or more: the share of the operations that are done, or of `progressMillisMax`, whichever is greater. */
-  progress(): number;
-  /** Resolves when all clients have stopped. */
-  readonly ended: Promise<void>;
-}
-
-/** On a slow machine a load stops after this many times `millisMax`, even below `operationsMin`. */
-const overtimeMax = 10;
-
-/** Starts sequential clients in all regions. Each sends most of its operations to one region, and some to others. */
-export function startHistoryLoad(options: HistoryLoadOptions): HistoryLoad {
-  const { plan, run, seed, clients, operations, operationsMin, perSecond, millisMax } = options;
-  const startedAt = performance.now();
-  const pool = new EntityPool({ ...plan, run, draw: seeded(seed) });
-  const pace = paceOf(perSecond);
-  let done = 0;
-  const isOver = (): boolean => {
-    const elapsed = (performance.now() - startedAt) / millisMax;
-    return done >= operations || elapsed > (done >= operationsMin ? 1 : overtimeMax);
-  };
-  const runClient = async (index: number): Promise<void> => {
-    const client = new HistoryClient(options, index);
-    while (!isOver()) {
-      await pace.take(1);
-      const pooled = pool.acquire();
-      const outcome = await client.act(pooled);
-      pool.release(pooled, outcome === 'unknown');
-      if (outcome === 'fail') await pause(20 + client.draw() * 80);
-      else done += 1;
-    }
-  };
-  return {
-    progress: () => Math.max(done / operations, (performance.now() - startedAt) / options.progressMillisMax),
-    ended: Promise.all(Array.from({ length: clients }, (_, index) => runClient(index))).then(() => undefined),
-  };
-}
+import { readField } from './load.js';
 
 /** Shares of all operations. */
 const readShare = 0.5;
@@ -74,9 +15,16 @@ const otherRegionShare = 0.15;
 const refillShare = 0.04;
 const initialStock = 40;
 
-class HistoryClient {
-  readonly draw: Draw;
-  readonly #client: SequentialClient;
+export interface HistoryClientOptions {
+  readonly plan: HistoryPlan;
+  readonly pool: EntityPool;
+  readonly regions: readonly string[];
+  readonly seed: number;
+}
+
+/** Draws the operations of one client. It sends most of them to one region, and some to others. */
+export class HistoryClient {
+  private readonly draw: Draw;
   /** Index of the region that gets most of the operations. */
   #region: number;
   #written = 0;
@@ -84,20 +32,23 @@ class HistoryClient {
   readonly #elements = new Map<string, readonly Json[]>();
 
   constructor(
-    private readonly options: HistoryLoadOptions,
+    private readonly client: SequentialClient,
     private readonly index: number,
+    private readonly options: HistoryClientOptions,
   ) {
     this.draw = seeded(options.seed * 1_000 + index);
-    this.#client = startClient(options.workload, options.plan.clientOptions(index));
     this.#region = index % options.regions.length;
   }
 
   /** Runs one operation. A compare-and-set starts with a read. */
-  async act(pooled: PooledEntity): Promise<Outcome> {
-    const region = this.#pickRegion();
-    const outcome = await this.#actIn(region, pooled);
+  async act(): Promise<Outcome> {
+    const { pool, regions } = this.options;
+    const pooled = pool.acquire();
+    const outcome = await this.#actIn(this.#pickRegion(), pooled);
+    pool.release(pooled, outcome === 'unknown');
     // After a failure the client moves to the next region.
-    if (outcome !== 'ok') this.#region = (this.#region + 1) % this.options.regions.length;
+    if (outcome !== 'ok') this.#region = (this.#region + 1) % regions.length;
+    if (outcome === 'fail') await pause(20 + this.draw() * 80);
     return outcome;
   }
 
@@ -135,9 +86,9 @@ class HistoryClient {
   async #read(region: string, { kind, entity }: PooledEntity): Promise<Outcome> {
     if (kind === 'duo') {
       const ids = idsOfDuo(entity);
-      return (await this.#client.readEntities(region, entity.type, ids, valueOf('text', plain))).outcome;
+      return (await this.client.readEntities(region, entity.type, ids, readField('text'))).outcome;
     }
-    const { line } = await this.#client.readFields(region, entity, fieldsOf[kind]);
+    const { line } = await this.client.readFields(region, entity, fieldsOf[kind]);
     if (kind === 'tags' && Array.isArray(line.output))
       this.#elements.set(entity.id, line.output as readonly Json[]);
     return line.outcome;
@@ -149,16 +100,16 @@ class HistoryClient {
       entity: { ...entity, id },
       operations: [{ field: 'text', op: 'set', value: `${value}-${id.at(-1) ?? ''}` }],
     }));
-    const { line } = await this.#client.changeTogether(region, changes, this.#others(region));
+    const { line } = await this.client.changeTogether(region, changes, this.#others(region));
     return line.outcome;
   }
 
   async #compareAndSet(region: string, { entity }: PooledEntity): Promise<Outcome> {
-    const { line, answer } = await this.#client.readFields(region, entity, fieldsOf.note);
+    const { line, answer } = await this.client.readFields(region, entity, fieldsOf.note);
     if (answer === undefined) return line.outcome;
     const { version } = answer;
     const wanted = { entity, field: 'text', expected: line.output, value: this.#uniqueValue(), version };
-    const { line: swapped, end } = await this.#client.compareAndSet(region, wanted, this.#others(region));
+    const { line: swapped, end } = await this.client.compareAndSet(region, wanted, this.#others(region));
     return wasDenied(end) ? 'ok' : swapped.outcome;
   }
 
@@ -177,7 +128,7 @@ class HistoryClient {
     const isRefill = pooled.operations === 1 || this.draw() < refillShare;
     const by = pooled.operations === 1 ? initialStock : this.#amount();
     const operation = { field: 'units', op: isRefill ? 'increment' : 'spend', by };
-    const { line, end } = await this.#client.change(region, {
+    const { line, end } = await this.client.change(region, {
       entity: pooled.entity,
       operations: [operation],
     });
@@ -189,7 +140,7 @@ class HistoryClient {
     { entity }: PooledEntity,
     operations: readonly { readonly field: string; readonly op: string; readonly [argument: string]: Json }[],
   ): Promise<Outcome> {
-    const { line } = await this.#client.change(region, { entity, operations }, this.#others(region));
+    const { line } = await this.client.change(region, { entity, operations }, this.#others(region));
     return line.outcome;
   }
 
@@ -212,18 +163,13 @@ function idsOfDuo({ id }: PooledEntity['entity']): readonly string[] {
   return [`${id}:l`, `${id}:r`];
 }
 
-const valueOf = (field: string, shape: (value: Json) => Json): FieldRead => ({
-  field,
-  take: (value) => shape((value as JsonObject | null)?.[field] ?? null),
-});
-const plain = (value: Json): Json => value;
 const toText = (value: Json): Json => String(value ?? 0);
 
 /** The fields that a read records. Counters are recorded as text. */
 const fieldsOf: Readonly<Record<Exclude<EntityKind, 'duo'>, readonly FieldRead[]>> = {
-  note: [valueOf('text', plain)],
-  pair: [valueOf('left', plain), valueOf('right', plain)],
-  tags: [valueOf('all', (value) => value ?? [])],
-  tally: [valueOf('count', toText)],
-  stock: [valueOf('units', (value) => toText((value as JsonObject | null)?.['value'] ?? null))],
+  note: [readField('text')],
+  pair: [readField('left'), readField('right')],
+  tags: [readField('all', (value) => value ?? [])],
+  tally: [readField('count', toText)],
+  stock: [readField('units', (value) => toText((value as JsonObject | null)?.['value'] ?? null))],
 };
