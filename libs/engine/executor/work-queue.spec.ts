@@ -2,7 +2,6 @@ import { assert, describe, expect, it } from 'vitest';
 import type { OperatingError } from '@atoll/core/errors.js';
 import { firstActors } from '../ports/event-log.js';
 import { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { SimClock } from '@atoll/test/simulation/world/sim-clock.js';
 import { limitsDefault } from '../ports/limits.js';
 import type { Clock } from '../ports/clock.js';
 import { ReorderBuffer } from '../replication/reorder-buffer.js';
@@ -52,7 +51,7 @@ function stored(seq: number, size: number): StoredEvent {
 
 describe('limits', () => {
   it('refuses a command with a retryable error when the queue is full', async () => {
-    const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 1 }, new SimClock());
+    const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 1 }, new ManualClock());
     workQueue.acquired(createShardState(0, image));
     void workQueue.submit(0, command('a'), 1_000);
     await expect(workQueue.submit(0, command('b'), 1_000)).rejects.toMatchObject({
@@ -64,7 +63,7 @@ describe('limits', () => {
   it('refuses a command when the queued ones have too many bytes', async () => {
     const workQueue = new WorkQueue(
       { ...limitsDefault, commandQueueBytesMax: command('a').bytes },
-      new SimClock(),
+      new ManualClock(),
     );
     workQueue.acquired(createShardState(0, image));
     void workQueue.submit(0, command('a'), 1_000);
@@ -72,7 +71,7 @@ describe('limits', () => {
   });
 
   it('has room for other clients when one has queued all it can', async () => {
-    const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 80 }, new SimClock());
+    const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 80 }, new ManualClock());
     workQueue.acquired(createShardState(0, image));
     const queue = (caller: string, count: number) =>
       Promise.allSettled(
@@ -92,7 +91,7 @@ describe('limits', () => {
   });
 
   it('keeps room for the commands of a batch, which may be put back', async () => {
-    const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 2 }, new SimClock());
+    const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 2 }, new ManualClock());
     workQueue.acquired(createShardState(0, image));
     const [worker] = workQueue.workers;
     assert(worker);
@@ -135,7 +134,7 @@ describe('limits', () => {
   });
 
   it('delays the receiver until there is room for more events', async () => {
-    const workQueue = new WorkQueue({ ...limitsDefault, applyQueueBytesMax: 100 }, new SimClock());
+    const workQueue = new WorkQueue({ ...limitsDefault, applyQueueBytesMax: 100 }, new ManualClock());
     workQueue.acquired(createShardState(0, image));
     workQueue.queueEvent(0, stored(1, 101));
     let room = false;
@@ -165,7 +164,7 @@ describe('workers', () => {
     return worker;
   }
 
-  function owning(shards: readonly number[], clock: Clock = new SimClock()): WorkQueue {
+  function owning(shards: readonly number[], clock: Clock = new ManualClock()): WorkQueue {
     const workQueue = new WorkQueue(limitsDefault, clock);
     for (const shard of shards) workQueue.acquired(createShardState(shard, image));
     return workQueue;
@@ -240,7 +239,7 @@ describe('workers', () => {
   });
 
   it('takes one item of every shard, even above the limit of a batch', () => {
-    const workQueue = new WorkQueue({ ...limitsDefault, batchItemsMax: 2 }, new SimClock());
+    const workQueue = new WorkQueue({ ...limitsDefault, batchItemsMax: 2 }, new ManualClock());
     for (let shard = 0; shard < 40; shard += 1) workQueue.acquired(createShardState(shard, image));
     const even = Array.from({ length: 20 }, (_, at) => at * 2);
     for (const shard of even) submit(workQueue, shard, 2);
@@ -266,7 +265,7 @@ describe('workers', () => {
   }
 
   it('takes received records whole, and first those of a shard that was left out', () => {
-    const workQueue = owning([0, 1, 2, 3, 4], new SimClock());
+    const workQueue = owning([0, 1, 2, 3, 4], new ManualClock());
     for (const length of [600, 600]) queueRecord(workQueue, 0, length);
     for (const length of [1_000, 1_000]) queueRecord(workQueue, 2, length);
     queueRecord(workQueue, 4, 1);
@@ -278,7 +277,7 @@ describe('workers', () => {
   });
 
   it('gives commands half of a batch while received events wait', () => {
-    const workQueue = owning([0, 1], new SimClock());
+    const workQueue = owning([0, 1], new ManualClock());
     for (const length of [500, 500]) queueRecord(workQueue, 0, length);
     submit(workQueue, 0, 300);
     expect(takeCounts(workQueue)).toEqual(['0: 256 + 500']);

@@ -6,12 +6,12 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
 import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { BrokenInvariant } from './commit-checks.js';
-import type { SimClock } from '../world/sim-clock.js';
 
 /** The parts of the simulation that the checks use. */
 interface ObservedWorld {
-  readonly clock: SimClock;
+  readonly clock: ManualClock;
   readonly regions: readonly string[];
   readonly databases: ReadonlyMap<string, { readonly memory: MemoryDatabase }>;
   failure: Error | undefined;

@@ -1,5 +1,5 @@
 import type { Clock } from '@atoll/engine/ports/clock.js';
-import type { SimClock } from './sim-clock.js';
+import type { ManualClock } from '@atoll/simulation/manual-clock.js';
 
 /**
  * Clock and lifetime of one simulated process. All its timers and I/O pass through here, so that it can die
@@ -12,7 +12,7 @@ export class ProcessLife implements Clock {
   private setAheadMillis = 0;
 
   constructor(
-    private readonly clock: SimClock,
+    private readonly clock: ManualClock,
     private readonly skewMillis: number,
     /** Reading of its monotonic clock at the start of the simulation; different for each process. */
     private readonly originMillis: number,

@@ -8,8 +8,8 @@ import {
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { ManualClock } from '@atoll/simulation/manual-clock.js';
 import type { ProcessLife } from './process-life.js';
-import type { SimClock } from './sim-clock.js';
 
 /** Probability of each fault per commit. */
 export interface CommitFaults {
@@ -33,7 +33,7 @@ export const noCommitFaults: CommitFaults = {
 export interface SimDatabase {
   /** Another one after a restore. */
   memory: MemoryDatabase;
-  readonly clock: SimClock;
+  readonly clock: ManualClock;
   readonly random: SeededRandom;
   up: boolean;
   faults: CommitFaults;

@@ -10,9 +10,9 @@ import type { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
 import { receiveMessage, type MemoryNetwork, type MemoryPeers } from '@atoll/simulation/memory-peers.js';
 import type { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
 import { MemoryTransport } from '@atoll/simulation/memory-transport.js';
+import type { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { SimLog, type SimDatabase } from './sim-log.js';
 import type { LyingRegion } from './lying-region.js';
-import type { SimClock } from './sim-clock.js';
 import { ProcessLife } from './process-life.js';
 
 /** The in-memory transport, as long as the process is active. */
@@ -69,7 +69,7 @@ export interface SimProcessOptions {
   readonly regions: readonly string[];
   readonly address: string;
   readonly types: EntityTypes;
-  readonly clock: SimClock;
+  readonly clock: ManualClock;
   readonly skewMillis: number;
   readonly originMillis: number;
   readonly rate: number;

@@ -16,12 +16,12 @@ import { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryNetwork } from '@atoll/simulation/memory-peers.js';
 import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
+import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { CausalOracle, type KnownEvent } from '../checks/causal-oracle.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { BrokenInvariant, CommitChecks } from '../checks/commit-checks.js';
 import { GuaranteeChecks } from '../checks/guarantee-checks.js';
 import type { LyingRegion } from './lying-region.js';
-import { SimClock } from './sim-clock.js';
 import { SimLinks } from './sim-links.js';
 import { noCommitFaults, type SimDatabase } from './sim-log.js';
 import { SimProcess } from './sim-process.js';
@@ -52,7 +52,7 @@ export const simShards = 4;
 
 /** Several regions in one simulation. All faults are drawn from one seed. */
 export class SimWorld {
-  readonly clock = new SimClock();
+  readonly clock = new ManualClock();
   readonly links: SimLinks;
   readonly clusters: MemoryClusters;
   readonly databases = new Map<string, SimDatabase>();
