@@ -73,7 +73,6 @@ process.once('beforeExit', () => process.exit());
 export default defineConfig({
   ...shared,
   test: {
-    passWithNoTests: true,
     projects: [
       project('unit', {
         include: ['{libs,apps}/**/*.spec.ts', 'test/{api,histories,transcripts}/**/*.spec.ts'],

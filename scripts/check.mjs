@@ -1,8 +1,7 @@
 /**
- * `npm run check`: everything that needs no real server. Runs as many steps at the same time as there are cores.
+ * `npm run check`: lint, types, folder rules and format. Runs as many steps at the same time as there are cores.
  *
- * Prints the output of failed steps. The last line has the number of passed steps and the duration. With `--without-tests` it
- * leaves out the tests, for a run of `npm test` that follows.
+ * Prints the output of failed steps. The last line has the number of passed steps and the duration.
  */
 import { spawn } from 'node:child_process';
 import { availableParallelism } from 'node:os';
@@ -12,22 +11,11 @@ import { root } from './node.mjs';
 
 const tool = (...path) => join(root, 'node_modules', ...path);
 const cache = (...path) => tool('.cache', ...path);
-const vitest = tool('vitest', 'vitest.mjs');
 
 /** The longest first, which shortens the whole run. */
-const allSteps = [
+const steps = [
   { name: 'lint', args: [tool('eslint', 'bin', 'eslint.js'), '.', '--max-warnings=0'] },
-  {
-    name: 'unit and property tests',
-    isTest: true,
-    args: [vitest, 'run', '--project', 'unit', '--project', 'properties', '--reporter=dot'],
-  },
   { name: 'types', args: [compiler, '-b', '--pretty', 'false'] },
-  {
-    name: 'conventions',
-    isTest: true,
-    args: [vitest, 'run', '--project', 'conventions', '--reporter=dot'],
-  },
   {
     name: 'folder rules',
     args: [
@@ -55,8 +43,6 @@ const allSteps = [
     ],
   },
 ];
-
-const steps = process.argv.includes('--without-tests') ? allSteps.filter(({ isTest }) => !isTest) : allSteps;
 
 /** The output is buffered, so it must not contain colours. */
 const { FORCE_COLOR: _, ...environment } = process.env;

@@ -1,120 +1,89 @@
 /**
- * `npm test`: every suite, the scenarios in their short size. Tests that need a Docker engine, or a program that is missing,
- * are skipped. With ATOLL_REQUIRE_ALL=1 a skipped test counts as failed.
+ * `node scripts/test.mjs [SELECTION]` runs the tests.
  *
- * `npm run test:scenarios` (`--scenarios`): the suites `*.scenario.spec.ts` in their full size. See `test/scenario-size.ts`.
+ * - `test`, the default: `npm test`, a part of each kind of test.
+ * - `all`: `npm run test:all`, every test. The scenarios have their short size.
+ * - `rest`: `npm run test:rest`, the tests that `npm test` leaves out.
+ * - `scenarios`: `npm run test:scenarios`, the scenarios in their full size. See `test/scenario-size.ts`.
  *
- * Prints one line per suite at the end, then each skipped and failed test with the reason. The last line is
- * `N passed, N failed, N skipped`. The exit code is 0 only if nothing failed.
+ * Tests that need a Docker engine, or a program that is missing, are skipped. With ATOLL_REQUIRE_ALL=1 they count as failed.
+ * The exit code is 0 only if nothing failed.
  */
-import { spawn } from 'node:child_process';
-import { mkdtemp, readFile, readdir, rm } from 'node:fs/promises';
+import { execFileSync, spawn } from 'node:child_process';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { buildIfNeeded } from './build.mjs';
 import { whyNoDocker } from './docker.mjs';
-import { hasPrograms } from './programs.mjs';
 import { root } from './node.mjs';
+import { hasPrograms } from './programs.mjs';
+import { selectionNames, selectSuites } from './test-suites.mjs';
+import { summarize } from './test-summary.mjs';
 
-const areAllRequired = process.env.ATOLL_REQUIRE_ALL === '1';
+const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
 
-// The tests start several hundred processes that load the same modules.
-process.env.NODE_COMPILE_CACHE ??= join(root, 'node_modules', '.cache', 'node');
+function listTestFiles() {
+  const args = [vitest, 'list', '--filesOnly', '--json'];
+  const listed = JSON.parse(execFileSync(process.execPath, args, { cwd: root, encoding: 'utf8' }));
+  return listed.map(({ projectName, file }) => ({ projectName, file: relative(root, file) }));
+}
 
-const run =
-  (...projects) =>
-  () =>
-    runVitest(projects);
-const runScenarios = (project) => () =>
-  runVitest([project], { files: ['.scenario.spec.ts'], env: { ATOLL_SCENARIOS: 'full' } });
-
-/** They run one after another: tests with real servers need the machine for themselves. */
-const suites = process.argv.includes('--scenarios')
-  ? [
-      { name: 'simulation', run: runScenarios('simulation') },
-      { name: 'integration', run: runScenarios('integration') },
-      { name: 'packages', run: runScenarios('packages') },
-    ]
-  : [
-      { name: 'unit, properties and conventions', run: run('unit', 'properties', 'conventions') },
-      { name: 'simulation', run: run('simulation') },
-      { name: 'adapters', run: run('adapters') },
-      { name: 'integration', run: run('integration') },
-      { name: 'packages', run: run('packages') },
-      { name: 'containers', run: runContainers },
-    ];
-
-async function runVitest(projects, { files = [], env = {} } = {}) {
+async function runVitest({ name, projects, files }) {
   const scratch = await mkdtemp(join(tmpdir(), 'atoll-test-'));
   const totalsFile = join(scratch, 'totals.json');
   const args = [
-    join(root, 'node_modules', 'vitest', 'vitest.mjs'),
+    vitest,
     'run',
     ...files,
     ...projects.flatMap((project) => ['--project', project]),
     '--reporter=default',
     `--reporter=${join(root, 'scripts', 'totals-reporter.mjs')}`,
   ];
-  const child = spawn(process.execPath, args, {
-    cwd: root,
-    stdio: 'inherit',
-    env: { ...process.env, ...env, ATOLL_TOTALS_FILE: totalsFile },
-  });
+  const env = { ...process.env, ATOLL_TOTALS_FILE: totalsFile };
+  const child = spawn(process.execPath, args, { cwd: root, stdio: 'inherit', env });
   const code = await new Promise((resolve) => child.once('exit', (exitCode) => resolve(exitCode ?? 1)));
   const noTotals = () => ({ passed: 0, failed: [], skipped: [] });
   const totals = await readFile(totalsFile, 'utf8').then(JSON.parse, noTotals);
   await rm(scratch, { recursive: true, force: true });
   if (code !== 0 && totals.failed.length === 0)
-    totals.failed.push({ test: projects.join(', '), why: `vitest ended with code ${code}` });
+    totals.failed.push({ test: name, why: `vitest ended with code ${code}` });
   return totals;
 }
 
-async function runContainers() {
-  const whySkipped = await whyNoDocker();
-  return whySkipped === undefined ? runVitest(['containers']) : skipContainers(whySkipped);
-}
-
-async function skipContainers(why) {
-  const names = await readdir(join(root, 'test', 'containers'));
-  const specs = names.filter((name) => name.endsWith('.spec.ts')).sort();
-  return { passed: 0, failed: [], skipped: specs.map((name) => ({ test: `test/containers/${name}`, why })) };
-}
-
-function withRequired(totals) {
-  if (!areAllRequired) return totals;
-  const { passed, failed, skipped } = totals;
-  const missing = skipped.map(({ test, why }) => ({ test, why: `required but skipped: ${why}` }));
-  return { passed, failed: [...failed, ...missing], skipped: [] };
-}
-
-async function runTimed(suite) {
+async function runSuite(suite) {
   process.stdout.write(`\n== ${suite.name}\n`);
   const startedAt = performance.now();
-  const totals = withRequired(await suite.run());
-  const seconds = ((performance.now() - startedAt) / 1000).toFixed(1);
-  const { passed, failed, skipped } = totals;
-  const counts = `${passed} passed, ${failed.length} failed, ${skipped.length} skipped`;
-  return { ...totals, line: `${suite.name}: ${counts}, ${seconds} s` };
+  const why = suite.needsDocker ? await whyNoDocker() : undefined;
+  const totals =
+    why === undefined
+      ? await runVitest(suite)
+      : { passed: 0, failed: [], skipped: suite.files.map((file) => ({ file, why })) };
+  return { ...totals, name: suite.name, seconds: (performance.now() - startedAt) / 1000 };
 }
 
-if (!(await hasPrograms({ forTests: true }))) process.exit();
-
-const results = [];
-const whyNotBuilt = await buildIfNeeded().catch((error) => error.message);
-if (whyNotBuilt === undefined) {
-  for (const suite of suites) results.push(await runTimed(suite));
-} else {
-  const failed = [{ test: 'build', why: whyNotBuilt }];
-  results.push({ line: 'build: failed', passed: 0, failed, skipped: [] });
+async function runSelection(selection) {
+  const whyNotBuilt = await buildIfNeeded().catch((error) => error.message);
+  if (whyNotBuilt !== undefined)
+    return [
+      { name: 'build', seconds: 0, passed: 0, failed: [{ test: 'build', why: whyNotBuilt }], skipped: [] },
+    ];
+  const results = [];
+  for (const suite of selectSuites(selection, listTestFiles())) results.push(await runSuite(suite));
+  return results;
 }
 
-process.stdout.write('\n');
-for (const { line } of results) process.stdout.write(`${line}\n`);
-const skipped = results.flatMap((result) => result.skipped);
-const failed = results.flatMap((result) => result.failed);
-for (const { test, why } of skipped) process.stdout.write(`skipped: ${test} (${why})\n`);
-for (const { test, why } of failed) process.stdout.write(`failed: ${test} (${why})\n`);
-
-const passed = results.reduce((total, result) => total + result.passed, 0);
-process.stdout.write(`${passed} passed, ${failed.length} failed, ${skipped.length} skipped\n`);
-process.exitCode = failed.length === 0 ? 0 : 1;
+const [selection = 'test', ...others] = process.argv.slice(2);
+if (!selectionNames.includes(selection) || others.length > 0) {
+  process.stderr.write(
+    'This command takes no arguments. To run one file: npm run test:one -- FILE [-t NAME]\n',
+  );
+  process.exitCode = 2;
+} else if (await hasPrograms({ forTests: true })) {
+  // The tests start several hundred processes that load the same modules.
+  process.env.NODE_COMPILE_CACHE ??= join(root, 'node_modules', '.cache', 'node');
+  if (selection === 'scenarios') process.env.ATOLL_SCENARIOS = 'full';
+  const areAllRequired = process.env.ATOLL_REQUIRE_ALL === '1';
+  const { text, hasPassed } = summarize(await runSelection(selection), { areAllRequired });
+  process.stdout.write(`\n${text}`);
+  process.exitCode = hasPassed ? 0 : 1;
+}

@@ -22,7 +22,7 @@ export default class TotalsReporter {
         const { state, note, errors } = test.result();
         if (state === 'passed') passed += 1;
         else if (state === 'failed') failed.push({ test: nameOf(test), why: reasonOf(errors) });
-        else skipped.push({ test: nameOf(test), why: note ?? 'no reason given' });
+        else skipped.push({ file: module.relativeModuleId, why: note ?? 'no reason given' });
       }
       const failedOutsideTests = !module.ok() && !tests.some((test) => test.result().state === 'failed');
       if (failedOutsideTests) failed.push({ test: module.relativeModuleId, why: reasonOf(module.errors()) });

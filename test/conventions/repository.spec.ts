@@ -65,13 +65,6 @@ describe('a test', () => {
     );
     expect(linesWith(/\b(xit|xdescribe|fit|fdescribe)\(/, tests)).toEqual([]);
   });
-
-  it('belongs to a vitest project', () => {
-    const found =
-      // The suite `packages` runs the tests of the examples.
-      /^(libs|apps|examples)\/|^test\/(api|histories|transcripts|simulation|model|integration|packages|containers|conventions)\//;
-    expect(tests.filter((path) => !found.test(path))).toEqual([]);
-  });
 });
 
 describe('a name', () => {

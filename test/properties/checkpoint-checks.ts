@@ -66,10 +66,11 @@ export function checkCheckpoints(
     const log = order.slice(0, applied);
     const missing = order.slice(applied);
     const seen = lastOf(log);
-    const target = { current: rebuildFromLog(type, log), from: stored, pageSize: 1 + random(9) };
+    const [from, pageSize] = [stored, 1 + random(9)];
+    const target = () => ({ current: rebuildFromLog(type, log), from, pageSize });
     if (random(4) === 0) {
       const upTo = missing.reduce((vector, { context }) => meet(vector, context), seen);
-      const next = advanced(type, log, { ...target, upTo, pending: [] });
+      const next = advanced(type, log, { ...target(), upTo, pending: [] });
       if (next.state !== stored.state) counts.checkpoints += 1;
       stored = restarted(type, next);
       if (!canRebuildFrom(type, stored, above(log, next.state.seen)))
@@ -77,7 +78,7 @@ export function checkCheckpoints(
     }
     if (random(8) === 0) {
       const pending = missing.slice(0, random(4));
-      const prepared = advanced(type, [...log, ...pending], { ...target, upTo: seen, pending });
+      const prepared = advanced(type, [...log, ...pending], { ...target(), upTo: seen, pending });
       const usable = [...log, ...pending];
       for (const event of missing.slice(pending.length)) {
         if (!covers(lastOf(usable), event.context)) continue;
