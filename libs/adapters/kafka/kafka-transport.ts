@@ -10,8 +10,7 @@ import {
 import type { Cluster } from './cluster.js';
 import type { KafkaDriver, OffsetRange } from './driver.js';
 import { messageOf } from './error-message.js';
-import { kafkajsDriver } from './kafkajs/kafkajs-driver.js';
-import { platformaticDriver } from './platformatic/platformatic-driver.js';
+import { loadDriver } from './load-driver.js';
 import { ProducerConnection } from './producer-connection.js';
 import { limits, type KafkaLog, type KafkaSettings } from './settings.js';
 import { KafkaSubscription, type StartOffsets } from './subscription.js';
@@ -24,12 +23,11 @@ import {
 } from './topics.js';
 import { withTimeout } from '../system/with-timeout.js';
 
-const drivers = { kafkajs: kafkajsDriver, platformatic: platformaticDriver } as const;
-
 /** The transport over Kafka. It connects on demand, so a process can start while clusters are down. */
 export class KafkaTransport implements Transport {
   readonly #settings: KafkaSettings;
-  readonly #driver: KafkaDriver;
+  readonly #loading: Promise<KafkaDriver>;
+  #loaded: KafkaDriver | undefined;
   readonly #log: KafkaLog;
   readonly #producers = new Map<string, ProducerConnection>();
   /** Clusters whose topics exist, as far as is known. */
@@ -41,7 +39,7 @@ export class KafkaTransport implements Transport {
   constructor(settings: KafkaSettings) {
     this.#settings = settings;
     this.#clusterOf(settings.region); // asserts that it is configured
-    this.#driver = drivers[settings.driver](settings);
+    this.#loading = loadDriver(settings).then((driver) => (this.#loaded = driver));
     this.#log = settings.log ?? (() => undefined);
   }
 
@@ -53,6 +51,7 @@ export class KafkaTransport implements Transport {
    */
   async open(): Promise<void> {
     const { region, publishMillisMax } = this.#settings;
+    await this.#loading;
     try {
       await withTimeout(
         publishMillisMax ?? limits.publishMillisMax,
@@ -90,6 +89,7 @@ export class KafkaTransport implements Transport {
     deliver: Parameters<Transport['subscribe']>[1],
     isRestored = false,
   ): Promise<Subscription> {
+    await this.#loading;
     assert(this.#subscription === undefined, 'a process has one subscription');
     const { region, readsOwnTopic } = this.#settings;
     const origins = this.#regions().filter(
@@ -235,12 +235,18 @@ export class KafkaTransport implements Transport {
    * The local cluster gets the topics of all regions, another cluster only the topic of this region. So a region can
    * publish to a peer that has not started yet.
    */
-  #createTopics(cluster: string): Promise<void> {
+  async #createTopics(cluster: string): Promise<void> {
+    await this.#loading;
     const isLocal = cluster === this.#settings.region;
     const origins = isLocal ? this.#regions() : [this.#settings.region];
     const shapes = origins.map((origin) => eventTopicShape(this.#settings, origin));
     if (isLocal) shapes.push(controlTopicShape(this.#settings));
     return ensureTopics(this.#driver, this.#clusterOf(cluster), shapes);
+  }
+
+  get #driver(): KafkaDriver {
+    assert(this.#loaded !== undefined, 'the driver is loaded before topics are prepared or read');
+    return this.#loaded;
   }
 
   #regions(): readonly string[] {

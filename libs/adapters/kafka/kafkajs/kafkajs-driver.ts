@@ -1,17 +1,10 @@
 import { randomUUID } from 'node:crypto';
+import { createRequire } from 'node:module';
 import './patch-checksum.js';
 import './patch-compression.js';
 import './patch-idle-timer.js';
-import {
-  CompressionTypes,
-  Kafka,
-  logLevel,
-  Partitioners,
-  type Admin,
-  type Consumer,
-  type Producer,
-  type SASLOptions,
-} from 'kafkajs';
+import type * as kafkajs from 'kafkajs';
+import type { Admin, Consumer, Producer, SASLOptions } from 'kafkajs';
 import type { OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { tlsOptionsOf, type Cluster, type ClusterSasl } from '../cluster.js';
 import { withTimeout } from '../../system/with-timeout.js';
@@ -27,12 +20,17 @@ import { readWithKafkajs } from './kafkajs-reader.js';
 import { limits, type KafkaLog, type KafkaSettings } from '../settings.js';
 import { checkPartitions } from '../topics.js';
 
+// Not an import: a bundler would move it above the patches, which would then have no effect.
+const { CompressionTypes, Kafka, logLevel, Partitioners } = createRequire(import.meta.url)(
+  'kafkajs',
+) as typeof kafkajs;
+
 /** Retries of one call. Few, so that a failure becomes visible soon: the callers retry without limit. */
 const retry = { retries: 1, initialRetryTime: 50, maxRetryTime: 200 } as const;
 
 /** Driver for kafkajs 2.2. */
 export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
-  const client = ({ brokers, tls, sasl }: Cluster): Kafka =>
+  const client = ({ brokers, tls, sasl }: Cluster): kafkajs.Kafka =>
     new Kafka({
       clientId: settings.clientId,
       brokers: [...brokers],
@@ -86,7 +84,7 @@ function logClientMessage(
   log?.({ level: 'debug', message: `kafkajs ${namespace}: ${message}`, cause: error });
 }
 
-async function asAdmin<T>(kafka: Kafka, work: (admin: Admin) => Promise<T>): Promise<T> {
+async function asAdmin<T>(kafka: kafkajs.Kafka, work: (admin: Admin) => Promise<T>): Promise<T> {
   const admin = kafka.admin();
   try {
     await admin.connect();
@@ -139,7 +137,7 @@ class KafkajsSender implements Sender {
   readonly #producer: Producer;
   #connection: Promise<void> | undefined;
 
-  constructor(kafka: Kafka) {
+  constructor(kafka: kafkajs.Kafka) {
     this.#producer = kafka.producer({
       allowAutoTopicCreation: false,
       createPartitioner: Partitioners.DefaultPartitioner, // unused, but avoids a warning: each record has its partition
