@@ -1,6 +1,7 @@
 import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
+import { licences } from './licences.mjs';
 import { root } from './node.mjs';
 
 /** Scripts and styles together, as a browser receives them. */
@@ -13,7 +14,11 @@ export async function buildPages() {
   const { rolldown } = await import('rolldown');
   const from = join(root, 'apps', 'console');
   const to = join(root, 'apps', 'cli', 'dist', 'pages');
-  const bundle = await rolldown({ input: join(from, 'dist', 'main.js'), platform: 'browser' });
+  const bundle = await rolldown({
+    input: join(from, 'dist', 'main.js'),
+    platform: 'browser',
+    plugins: [licences()],
+  });
   await bundle.write({ file: join(to, 'console.js'), codeSplitting: false, minify: true });
   await bundle.close();
   for (const file of ['index.html', 'console.css']) await cp(join(from, file), join(to, file));

@@ -8,18 +8,24 @@
 import { createHash } from 'node:crypto';
 import { isBuiltin } from 'node:module';
 import { spawn } from 'node:child_process';
-import { readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { cp, mkdir, readFile, readdir, rm, writeFile } from 'node:fs/promises';
 import { dirname, extname, join, relative, sep } from 'node:path';
 import { createInterface } from 'node:readline';
 import { withLock } from '../libs/devstack/programs/with-lock.js';
 import { buildPages } from './build-pages.mjs';
+import { buildRegion } from './build-region.mjs';
+import { licences } from './licences.mjs';
 import { root } from './node.mjs';
 
-const stampFile = join(root, 'dist', '.stamp');
-const listingFile = join(root, 'dist', '.listing');
 const lockFile = join(root, 'node_modules', '.cache', 'atoll-build.lock');
-const settings = ['tsconfig.base.json', 'tsconfig.build.json', 'package-lock.json'];
+const settings = [
+  'tsconfig.base.json',
+  'package-lock.json',
+  ...['build', 'build-pages', 'build-region', 'licences'].map((name) => join('scripts', `${name}.mjs`)),
+];
+/** `npm start` and `bin/atoll.js` run nothing from these. */
+const notPrograms = [join('libs', 'nestjs'), join('libs', 'simulation'), 'test'];
 /** Seven times as fast as TypeScript 6, with the same output. The linter needs the interface of TypeScript 6. */
 export const compiler = join(root, 'node_modules', 'typescript-7', 'bin', 'tsc');
 
@@ -30,13 +36,10 @@ const isAsset = (path) =>
   !['.ts', '.tsx', '.js', '.md', '.proto'].includes(extname(path)) && !/(tsconfig|package)\.json$/.test(path);
 
 /** Folders with a package.json of their own: `libs/core`, `apps/region`, `test` … */
-async function packageFolders() {
-  const found = ['test'];
-  for (const group of ['libs', 'apps']) {
-    const entries = await readdir(join(root, group), { withFileTypes: true }).catch(() => []);
-    found.push(...entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(group, name)));
-  }
-  return found;
+function packageFolders() {
+  const inGroup = (group) => readdirSync(join(root, group)).map((name) => join(group, name));
+  const folders = [...inGroup('libs'), ...inGroup('apps'), 'test'];
+  return folders.filter((folder) => existsSync(join(root, folder, 'package.json')));
 }
 
 const notSources = new Set(['dist', 'node_modules']);
@@ -107,17 +110,10 @@ async function compile(projects) {
     child.once('error', reject);
     child.once('close', resolve);
   });
-  let count = 0;
-  let done = 0;
   for await (const line of createInterface({ input: child.stdout })) {
     const building = /Building project '(.+)'/.exec(line)?.[1];
-    if (building !== undefined) {
-      done += 1;
-      process.stderr.write(
-        `building ${relative(root, dirname(building)) || 'the rest'} (${done} of ${count})\n`,
-      );
-    } else if (/^ +\* /.test(line)) count += 1;
-    else if (line !== '' && !/^\[?\d+:\d+:\d+/.test(line)) process.stderr.write(`${line}\n`);
+    if (building !== undefined) process.stderr.write(`building ${relative(root, dirname(building))}\n`);
+    else if (line !== '' && !/^(\[?\d+:\d+:\d+| +\* )/.test(line)) process.stderr.write(`${line}\n`);
   }
   if ((await ended) !== 0) throw new Error('the sources do not compile');
 }
@@ -128,8 +124,7 @@ async function compile(projects) {
  * their modules, so that each error class exists once.
  */
 async function bundleForCommonJs(folder) {
-  // A folder without a package.json is left over from a package that has moved.
-  const manifest = JSON.parse(await readFile(join(root, folder, 'package.json'), 'utf8').catch(() => '{}'));
+  const manifest = JSON.parse(await readFile(join(root, folder, 'package.json'), 'utf8'));
   const entries = Object.values(manifest.exports ?? {}).filter((entry) => entry.require !== undefined);
   if (entries.length === 0) return;
   const { rolldown } = await import('rolldown');
@@ -139,6 +134,7 @@ async function bundleForCommonJs(folder) {
     input: Object.fromEntries(entries.map((entry) => [nameOf(entry), join(root, folder, entry.default)])),
     platform: 'node',
     external: (id) => isBuiltin(id) || isShared(id),
+    plugins: [licences()],
   });
   await bundle.write({
     dir: join(root, folder, 'dist'),
@@ -153,33 +149,54 @@ async function bundleForCommonJs(folder) {
 
 const readText = (path) => readFile(path, 'utf8').catch(() => '');
 
-/** Brings all `dist` folders up to date. Prints its progress if there is something to do; throws when a source does not compile. */
-export async function buildIfNeeded(projects) {
-  const folders = await packageFolders();
+/** Runs `build` unless the sources in `folders` are those of the last build with this name. */
+async function ifChanged(name, folders, build) {
+  const stampFile = join(root, 'dist', `.${name}.stamp`);
+  const listingFile = join(root, 'dist', `.${name}.listing`);
   if ((await readText(listingFile)) === listingOf(sourceFiles(folders))) return;
   await withLock(lockFile, async () => {
     const paths = sourceFiles(folders);
     const listing = listingOf(paths);
     const stamp = await stampOf(paths);
-    if ((await readText(stampFile)) === stamp) return writeFile(listingFile, listing);
-    await compile(projects ?? ['tsconfig.build.json']);
-    const sources = new Set(paths);
-    for (const folder of folders) {
-      await removeStale(folder, sources);
-      await copyAssets(folder, sources);
-      if (projects === undefined) await bundleForCommonJs(folder);
+    if ((await readText(stampFile)) !== stamp) {
+      await rm(stampFile, { force: true }); // a build that fails has changed files too
+      await build(new Set(paths));
+      await mkdir(dirname(stampFile), { recursive: true });
+      await writeFile(stampFile, stamp);
     }
-    if (projects === undefined) await buildPages();
-    await mkdir(dirname(stampFile), { recursive: true });
-    await writeFile(stampFile, stamp);
     await writeFile(listingFile, listing);
   });
 }
 
+async function buildPackages(folders, sources) {
+  await compile(folders);
+  for (const folder of folders) {
+    await removeStale(folder, sources);
+    await copyAssets(folder, sources);
+  }
+}
+
+/** Builds what `npm start` and `bin/atoll.js` run. Prints its progress if there is something to do; throws when a source does not compile. */
+export async function buildPrograms() {
+  const folders = packageFolders().filter((folder) => !notPrograms.includes(folder));
+  await ifChanged('programs', folders, async (sources) => {
+    await buildPackages(folders, sources);
+    await Promise.all([buildRegion(), buildPages()]);
+  });
+}
+
+/** Builds the programs, and then everything else: for tests, benchmarks and packages. */
+export async function buildIfNeeded() {
+  await buildPrograms();
+  const folders = packageFolders();
+  await ifChanged('all', folders, async (sources) => {
+    await buildPackages(notPrograms, sources);
+    for (const folder of folders) await bundleForCommonJs(folder);
+  });
+}
+
 if (process.argv[1] === import.meta.filename) {
-  // `--programs`: only what a deployed region runs, for the image.
-  const programs = process.argv.includes('--programs') ? ['apps/region', 'apps/demo'] : undefined;
-  await buildIfNeeded(programs).catch((error) => {
+  await buildIfNeeded().catch((error) => {
     process.stderr.write(`build failed: ${error.message}\n`);
     process.exitCode = 1;
   });

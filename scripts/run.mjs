@@ -1,12 +1,12 @@
 /** `node scripts/run.mjs dist/path/to/main.js args...`: builds if sources changed, then runs the program. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { buildIfNeeded } from './build.mjs';
+import { buildIfNeeded, buildPrograms } from './build.mjs';
 import { root, runInstead } from './node.mjs';
 
 export async function run(target, args) {
   try {
-    await buildIfNeeded();
+    await (target.startsWith('apps/') ? buildPrograms() : buildIfNeeded());
   } catch (error) {
     process.stderr.write(`build failed: ${error.message}\n`);
     process.exitCode = 1;

@@ -1,9 +1,11 @@
-import { createRequire } from 'node:module';
+import { createRequire, enableCompileCache, flushCompileCache } from 'node:module';
+import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
 import { readSettings } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
 import { exitWhenWritten } from './exit-when-written.js';
+import { nameSourcesInStacks } from './name-sources-in-stacks.js';
 import type { RunningRegion } from './start-region.js';
 
 /** Process managers commonly kill a process 5 s after the signal. */
@@ -37,6 +39,8 @@ async function run(): Promise<void> {
   const stopped = new Promise<void>((resolve) => {
     for (const signal of ['SIGTERM', 'SIGINT'] as const) process.once(signal, () => resolve());
   });
+  // Beside the code, not in the shared temporary directory: a user who can write to the cache can change the program.
+  enableCompileCache(join(import.meta.dirname, 'compile-cache'));
   // Loading takes half a second, so the settings are checked first.
   const { startRegion } = await import('./start-region.js');
   const starting = startRegion(settings, log, packageVersion());
@@ -96,6 +100,8 @@ async function announceWhenReady(region: RunningRegion, settings: Settings, log:
   while (!(await region.api.isReady())) await pause(readyPollMillis);
   process.stdout.write(`${JSON.stringify({ ready: true, http: region.http, grpc: region.grpc })}\n`);
   log('info', 'ready', { http: region.http, grpc: region.grpc, advertise: settings.advertise });
+  // Node would write it at the exit, which a killed process does not reach.
+  flushCompileCache();
 }
 
 async function stopInTime(region: RunningRegion, log: Log): Promise<void> {
@@ -113,6 +119,7 @@ function packageVersion(): string {
   return (require('@atoll/region/package.json') as { readonly version: string }).version;
 }
 
+nameSourcesInStacks(import.meta.dirname);
 try {
   await run();
 } catch (error) {

@@ -87,7 +87,7 @@ async function startCopy(): Promise<{ readonly copy: RegionClient; readonly post
   url.port = port;
   await until(() => execute(url.href, 'select').then(Boolean, () => false));
   const http = `127.0.0.1:${await freePort()}`;
-  const program = new URL('../../apps/region/dist/main.js', import.meta.url).pathname;
+  const program = new URL('../../apps/region/dist/bundle/main.js', import.meta.url).pathname;
   const own = { ATOLL_POSTGRES_URL: url.href, ATOLL_HTTP: http, ATOLL_GRPC: `127.0.0.1:${await freePort()}` };
   children.push(spawn(process.execPath, [program], { env: { ...environment, ...own }, stdio: 'ignore' }));
   return { copy: createRegionClient({ region: 'eu', url: `http://${http}` }), postgresUrl: url.href };

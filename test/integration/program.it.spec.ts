@@ -14,7 +14,7 @@ import { build } from '../build.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
 import { OwnDatabase } from './own-database.js';
 
-const program = join(repositoryRoot, 'apps', 'region', 'dist', 'main.js');
+const program = join(repositoryRoot, 'apps', 'region', 'dist', 'bundle', 'main.js');
 const cli = join(repositoryRoot, 'bin', 'atoll.js');
 const config = compiledModule('api/declaration.js');
 const buildMillisMax = 300_000;

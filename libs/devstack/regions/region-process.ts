@@ -57,7 +57,6 @@ export interface RegionProcessOptions extends RegionProcessSettings {
  */
 export async function startRegionProcess(options: RegionProcessOptions): Promise<RegionProcess> {
   const log = openSync(options.logFile, 'a', 0o600);
-  // No --enable-source-maps: the first error from each file would block the process while its map is read.
   const child = spawn(process.execPath, [options.program], {
     cwd: dirname(options.stack.descriptor.controlSocket),
     detached: true, // Ctrl-C in the terminal reaches only the parent, which stops its children in order

@@ -1,0 +1,90 @@
+/**
+ * Bundles the program of a region to `apps/region/dist/bundle`. Its 2 500 modules would take most of the time of a start.
+ *
+ * It reads the TypeScript sources and checks no types, so the image is built without the compiler.
+ */
+import { join, relative, resolve } from 'node:path';
+import { licences } from './licences.mjs';
+import { root } from './node.mjs';
+
+const folder = join(root, 'apps', 'region');
+const dir = join(folder, 'dist', 'bundle');
+
+/** These stay installed packages: they read files beside their code, or are loaded or patched through `require`. */
+const installed = /^(@grpc\/|kafkajs$|@platformatic\/wasm-utils$)/;
+
+/** Nest imports these on demand, for features that a region does not use. */
+const unused =
+  /^(@nestjs\/(websockets|platform-express)|@fastify\/(cors|static|view|multipart)|@nats-io\/|class-(validator|transformer)|file-type|ioredis|mqtt|amqp)/;
+
+export async function buildRegion() {
+  const { rolldown } = await import('rolldown');
+  const bundle = await rolldown({
+    cwd: root,
+    input: {
+      main: join(folder, 'main.ts'),
+      'health-check': join(folder, 'health-check.ts'),
+      schema: join(root, 'libs', 'schema', 'index.ts'),
+      'schema-internal': join(root, 'libs', 'schema', 'internal.ts'),
+    },
+    platform: 'node',
+    external: [installed, unused],
+    resolve: { conditionNames: ['atoll-source', 'node', 'default'] },
+    tsconfig: false,
+    transform: { target: 'node22.22', decorator: { legacy: true, emitDecoratorMetadata: true } },
+    plugins: [licences(), schemaPackage(), sourceLines()],
+    onLog: (level, log, handle) => handle(log.code === 'UNRESOLVED_IMPORT' ? 'error' : level, log),
+  });
+  await bundle.write({
+    dir,
+    chunkFileNames: '[name].js',
+    keepNames: true,
+    comments: false,
+    // For debuggers.
+    sourcemap: true,
+    sourcemapExcludeSources: true,
+  });
+  await bundle.close();
+}
+
+/**
+ * Gives a declaration the copy of `@atoll/schema` that is in the bundle. `importDeclaration` resolves that name from a file of
+ * the bundle, and Node resolves the name of the enclosing package to its own `exports`.
+ */
+function schemaPackage() {
+  const exports = { '.': './schema.js', './internal': './schema-internal.js' };
+  const source = JSON.stringify({ name: '@atoll/schema', type: 'module', exports });
+  return {
+    name: 'schema-package',
+    generateBundle() {
+      this.emitFile({ type: 'asset', fileName: 'package.json', source });
+    },
+  };
+}
+
+/** Writes the tables that `nameSourcesInStacks` reads: a source map without the columns of the sources. */
+function sourceLines() {
+  return {
+    name: 'source-lines',
+    async generateBundle(_options, files) {
+      const { decode } = await import('@jridgewell/sourcemap-codec');
+      for (const { fileName, map } of Object.values(files)) {
+        if (!map) continue;
+        const sources = map.sources.map((path) => relative(root, resolve(dir, path)));
+        const source = JSON.stringify({ sources, lines: decode(map.mappings).map(placesOf) });
+        this.emitFile({ type: 'asset', fileName: `${fileName}.lines`, source });
+      }
+    },
+  };
+}
+
+function placesOf(segments) {
+  const places = [];
+  let previous;
+  for (const [column, source, line] of segments) {
+    if (source === undefined || (source === previous?.source && line === previous.line)) continue;
+    places.push(`${column + 1},${source},${line + 1}`);
+    previous = { source, line };
+  }
+  return places.join(' ');
+}

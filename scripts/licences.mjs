@@ -1,0 +1,31 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+/** A plugin for rolldown. It writes the licences of all npm packages in a bundle to a file beside the bundle. */
+export function licences() {
+  return {
+    name: 'licences',
+    generateBundle(_options, files) {
+      const modules = Object.values(files).flatMap((file) => file.moduleIds ?? []);
+      const folders = modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []);
+      const texts = new Set([...new Set(folders)].map(licenceOf));
+      if (texts.size === 0) return;
+      const source = [...texts].sort().join(`\n\n${'-'.repeat(80)}\n\n`);
+      this.emitFile({ type: 'asset', fileName: 'THIRD-PARTY-LICENSES.txt', source: `${source}\n` });
+    },
+  };
+}
+
+function licenceOf(folder) {
+  const read = (file) => readFileSync(join(folder, file), 'utf8').trim();
+  const { name, version, license, author } = JSON.parse(read('package.json'));
+  const texts = readdirSync(folder)
+    .filter((file) => /^(licen[cs]e|notice|copying)/i.test(file))
+    .map(read);
+  if (texts.length > 0) return [`${name} ${version}`, ...texts].join('\n\n');
+  // Some packages have the text at the end of their README, and some only name their licence.
+  if (license === undefined) throw new Error(`${name} has no licence, so it must not be bundled`);
+  const readme = readdirSync(folder).find((file) => /^readme/i.test(file));
+  const section = readme && /^#+ licen[cs]e[^]*/im.exec(read(readme))?.[0];
+  return `${name} ${version}\n\n${section ?? `${license}, by ${author?.name ?? author}`}`;
+}

@@ -1,0 +1,83 @@
+import { execFile, spawn } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
+import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { regionProgram } from '@atoll/cli/dev/programs.js';
+import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
+import { build } from '../build.js';
+import { compiledModule, repositoryRoot } from '../paths.js';
+
+const bundle = dirname(regionProgram);
+
+beforeAll(build);
+
+/** Imports a file of the bundle in a new process. Returns the paths of all modules, in the order of loading. */
+async function modulesLoadedBy(file: string): Promise<readonly string[]> {
+  const script = `
+    import { registerHooks } from 'node:module';
+    registerHooks({ load: (url, context, next) => (console.log(url), next(url, context)) });
+    await import(${JSON.stringify(pathToFileURL(join(bundle, file)))});`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', script]);
+  return stdout.split('\n');
+}
+
+describe('the bundle of a region', () => {
+  it('names source files and their lines in a stack trace', async () => {
+    const env = {
+      ATOLL_REGION: 'us',
+      ATOLL_POSTGRES_URL: 'postgres://atoll@127.0.0.1:1/atoll',
+      ATOLL_KAFKA: 'us=127.0.0.1:1',
+      ATOLL_HTTP: '127.0.0.1:0',
+      ATOLL_GRPC: '127.0.0.1:1',
+      ATOLL_CONFIG: compiledModule('api/declaration.js'),
+      ...keyEnvironment('us', createRegionKeys(['us'])),
+    };
+    const region = spawn(process.execPath, [regionProgram], { env });
+    onTestFinished(() => void region.kill('SIGKILL'));
+    const { value: logged } = await createInterface({ input: region.stderr })[Symbol.asyncIterator]().next();
+    expect(logged).toContain('the database does not respond yet');
+    const { stack } = JSON.parse(logged).error as { readonly stack: string };
+    expect(stack).not.toContain('bundle');
+    const [, file = '', line] = /^ +at .*?(libs\/\S+\.ts):(\d+)/m.exec(stack) ?? [];
+    const lines = (await readFile(join(repositoryRoot, file), 'utf8')).split('\n');
+    expect(lines[Number(line) - 1]).toContain('new LogUnavailable(');
+  });
+
+  it('loads no Kafka client before one is chosen, and no package of this repository from outside', async () => {
+    const loaded = await modulesLoadedBy('start-region.js');
+    expect(
+      loaded.filter((url) => /kafka|platformatic|\/libs\//.test(url.slice(repositoryRoot.length))),
+    ).toEqual([]);
+  });
+
+  it('patches kafkajs before it loads the modules that use the patched ones', async () => {
+    const loaded = await modulesLoadedBy('kafkajs-driver.js');
+    const position = (path: string): number => loaded.findIndex((url) => url.includes(`/kafkajs/${path}`));
+    for (const patched of ['crc32C/index.js', 'v0/decoder.js']) {
+      expect(position(`src/protocol/recordBatch/${patched}`)).toBeGreaterThan(0);
+      expect(position(`src/protocol/recordBatch/${patched}`)).toBeLessThan(position('index.js'));
+    }
+  });
+
+  it('has the licences of the packages in it', async () => {
+    const text = await readFile(join(bundle, 'THIRD-PARTY-LICENSES.txt'), 'utf8');
+    expect(text).toMatch(/^@nestjs\/core [\d.]+\n\n.*MIT License/m);
+    expect(text).toMatch(/^prom-client [\d.]+\n\n\s*Apache License/m);
+  });
+});
+
+describe('the CommonJS bundles of the client', () => {
+  it.each(['@atoll/client', '@atoll/client/admin', '@atoll/client/internal'])(
+    'export from %s what its ES module exports',
+    async (name) => {
+      const script = `console.log(Object.keys(require('${name}')).sort().join())`;
+      // Like Jest, this process cannot require an ES module.
+      const args = ['--no-experimental-require-module', '--eval', script];
+      const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: repositoryRoot });
+      expect(stdout.trim().split(',')).toEqual(Object.keys(await import(name)).sort());
+    },
+  );
+});
