@@ -12,7 +12,7 @@ export const portBaseDefault = 7400;
 export async function findRunningStack(portBase: number): Promise<DevStack> {
   // Loaded on demand: commands for deployed regions do not need it.
   const [{ findStack }, { DevStackError }] = await Promise.all([
-    import('@atoll/devstack/stack.js'),
+    import('@atoll/devstack/control.js'),
     import('@atoll/devstack/errors.js'),
   ]);
   try {

@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { Admin, Consumer, Producer, stringDeserializers, stringSerializers } from '@platformatic/kafka';
 import { cached, type Cache } from './cache.js';
 import { prepareKafkaData, startKafka, type KafkaTemplate } from './kafka-broker.js';
 import type { StackResources } from '../processes/stack-resources.js';
@@ -70,6 +69,9 @@ async function train({ template, ports, resources }: Training, draft: string): P
 
 /** Creates a topic, sends a record and reads it in a consumer group, so that the archive has the classes for that too. */
 async function carryOneRecord(broker: string): Promise<void> {
+  // Loaded on demand: it has 500 modules, and only the first start on a machine needs it.
+  const { Admin, Consumer, Producer, stringDeserializers, stringSerializers } =
+    await import('@platformatic/kafka');
   const topic = 'training';
   const options = { clientId: 'atoll-training', bootstrapBrokers: [broker] };
   const admin = new Admin(options);
