@@ -31,8 +31,7 @@ describe('the documents', () => {
     programOptions,
   );
   const docs = readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' })
-    // The page renamed.md lists former names.
-    .filter((path) => path.endsWith('.md') && !path.endsWith('renamed.md'))
+    .filter((path) => path.endsWith('.md'))
     .map((path) => join('docs', path));
   const pages = ['README.md', ...docs].map((path) => ({
     path,

@@ -20,7 +20,7 @@ const plans = {
   smoke: { rounds: 1, warmUpSeconds: 0.3, seconds: 0.3, connections: [1, 8] },
 };
 
-const targets = { batchInsert: 0.6, batchInsertByRpc: 0.4, row: 5, emmett: 5 };
+const targets = { batchInsert: 0.6, batchInsertByRpc: 0.4, row: 5 };
 
 /** Writes in flight per process: more do not help a region with a single process. */
 const atollLoads = [
@@ -41,7 +41,6 @@ const names = {
   rpc: 'Atoll by batch RPC',
   batch: 'plain batch insert',
   row: 'transaction per row',
-  emmett: "Emmett's append",
 };
 
 /** Durable writes per second in one region. */
@@ -56,9 +55,9 @@ export const writeBenchmark: Benchmark = {
     await writeAll(shared, { inFlight: 1024, seconds: warmUpSeconds * 2 });
     await generator.saturate({ ...rpc, seconds: warmUpSeconds });
     const sizes = await measureRowSizes(postgresUrl);
-    const start = (operation: 'batch' | 'row' | 'emmett') =>
+    const start = (operation: 'batch' | 'row') =>
       startPostgresLoop(context, { operation, postgresUrl, sizes });
-    const [batch, row, emmett] = [await start('batch'), await start('row'), await start('emmett')];
+    const [batch, row] = [await start('batch'), await start('row')];
 
     const measures: Record<string, () => Promise<Slice>> = {};
     for (const { processes, inFlight } of atollLoads) {
@@ -73,9 +72,6 @@ export const writeBenchmark: Benchmark = {
     for (const connections of plan.connections)
       measures[`${names.row}, ${connections} connections`] = () =>
         measure(context, [row], () => row.run({ connections, seconds }));
-    for (const connections of plan.connections.filter((one) => one === 8 || one === 32))
-      measures[`${names.emmett}, ${connections} connections`] = () =>
-        measure(context, [emmett], () => emmett.run({ connections, seconds }));
 
     const rounds = await alternate<Record<string, Slice>>(context, count, measures);
     const best = (name: string): readonly number[] => {
@@ -95,7 +91,6 @@ export const writeBenchmark: Benchmark = {
         atLeast(`${names.atoll} / ${names.batch}`, ratio(names.batch), targets.batchInsert),
         atLeast(`${names.rpc} / ${names.batch}`, ratio(names.batch, names.rpc), targets.batchInsertByRpc),
         atLeast(`${names.atoll} / best ${names.row}`, ratio(names.row), targets.row),
-        atLeast(`${names.atoll} / ${names.emmett}`, ratio(names.emmett), targets.emmett),
       ],
       plot: {
         title: 'Durable writes per second',

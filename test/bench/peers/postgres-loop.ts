@@ -1,9 +1,7 @@
-import { randomUUID } from 'node:crypto';
 import pg from 'pg';
 import { serveContender } from '../contender.js';
 import { documentId, documentLoad } from '../load/documents.js';
 import { closedLoop, type LoopResult } from '../load/loops.js';
-import { emmettTables } from './emmett-tables.js';
 import { peerQueries, sessionSettings, type RowSizes } from './tables.js';
 
 export interface PostgresLoopSettings {
@@ -13,10 +11,9 @@ export interface PostgresLoopSettings {
    * - `batch`: one statement per batch, without mutation ids, cursors and fence. The upper bound for any
    *   event store.
    * - `row`: one transaction per command, with its mutation id. What one would build first.
-   * - `emmett`: one append to Emmett's event store per command.
    * - `select`: reads from Atoll's entity table by primary key.
    */
-  readonly operation: 'batch' | 'row' | 'emmett' | 'select';
+  readonly operation: 'batch' | 'row' | 'select';
   readonly sizes?: RowSizes;
   /** Number of documents. */
   readonly documents?: number;
@@ -42,7 +39,6 @@ export async function openPostgresLoop(settings: PostgresLoopSettings) {
     clients.push(client);
   };
   await connect();
-  if (operation === 'emmett') await clients[0]?.query(emmettTables(schema));
   let seq = 0;
 
   const run = async (client: pg.Client, nextId: () => string, batch: number): Promise<void> => {
@@ -55,16 +51,6 @@ export async function openPostgresLoop(settings: PostgresLoopSettings) {
       case 'row':
         await client.query(queries.insertRecorded({ seq: (seq += 1), id: documentId(load.nextRank()) }));
         return;
-      case 'emmett': {
-        const data = JSON.stringify({ body: load.nextBody() });
-        const values = [[randomUUID()], [data], ['{}'], ['1'], ['Changed'], ['E'], nextId(), 'document'];
-        await client.query('begin');
-        const text = `select * from ${schema}.append($1, $2, $3, $4, $5, $6, $7, $8)`;
-        const { rows } = await client.query<{ readonly success: boolean }>({ name: 'append', text, values });
-        if (rows[0]?.success !== true) throw new Error('an append was refused');
-        await client.query('commit');
-        return;
-      }
       case 'select': {
         const id = documentId((seq += 1) % (documents ?? 1));
         const text = 'select state, value from atoll.entity where type = $1 and id = $2';
