@@ -24,7 +24,8 @@ const vitest = await createVitest(
   { root, config: false, watch: false, reporters: [{}] },
   {
     ...config,
-    test: { testTimeout, maxWorkers: 2 },
+    // The cache on disk knows a module by the text of its file, which a planted bug does not change.
+    test: { testTimeout, maxWorkers: 2, fsModuleCache: false },
     plugins: [{ name: 'planted-bug', enforce: 'pre', load: (path) => planted.get(path) }],
   },
 );
