@@ -3,7 +3,9 @@ import {
   deterministic,
   noAsync,
   noCasts,
+  noIgnoredRejections,
   noJsonParse,
+  noSkippedTests,
   noSpreadLiterals,
   noVagueNames,
 } from './scripts/lint-rules.mjs';
@@ -11,7 +13,7 @@ import {
 const specs = ['**/*.spec.ts'];
 /** A later entry replaces the options of an earlier one, so each lists the forms that are forbidden everywhere. */
 const forbid = (...forms) => ({
-  'no-restricted-syntax': ['error', ...noSpreadLiterals, ...noVagueNames, ...forms],
+  'no-restricted-syntax': ['error', ...noSpreadLiterals, ...noVagueNames, ...noIgnoredRejections, ...forms],
 });
 const scriptFiles = ['**/*.js', '**/*.mjs', '**/*.cjs'];
 
@@ -27,7 +29,7 @@ export default tseslint.config(
       'no-empty': ['error', { allowEmptyCatch: false }],
       'no-var': 'error',
       'prefer-const': 'error',
-      'no-warning-comments': ['error', { terms: ['todo', 'fixme', 'xxx'] }],
+      'no-warning-comments': ['error', { terms: ['todo', 'fixme', 'xxx'], location: 'anywhere' }],
       eqeqeq: 'error',
       ...forbid(),
     },
@@ -50,6 +52,23 @@ export default tseslint.config(
         { considerDefaultExhaustiveForUnions: true, requireDefaultForNonUnion: false },
       ],
     },
+  },
+  { files: specs, rules: forbid(...noSkippedTests) },
+  {
+    // `process.exit` loses output that is not yet written.
+    rules: { 'no-process-exit': 'error' },
+    ignores: [
+      'apps/region/exit-when-written.ts',
+      // After an error, a deadline or a signal, a slow reader must not delay the exit.
+      'apps/region/main.ts',
+      'apps/cli/run-program.ts',
+      'test/bench/contender.ts',
+      // They have written nothing, or one short message.
+      'apps/region/health-check.ts',
+      'libs/devstack/processes/cleanup-watcher-process.ts',
+      'scripts/node.mjs',
+      'vitest.config.ts',
+    ],
   },
   { files: ['libs/**/*.ts', 'apps/**/*.{ts,tsx}'], ignores: specs, rules: noJsonParse },
   { files: ['libs/core/**/*.ts', 'libs/engine/**/*.ts'], ignores: specs, rules: deterministic },

@@ -48,6 +48,22 @@ export const noSpreadLiterals = [
   },
 ];
 
+export const noIgnoredRejections = [
+  {
+    selector: 'CallExpression[callee.property.name="catch"] > :function > BlockStatement[body.length=0]',
+    message: 'Handle the error, or return the value that replaces the result.',
+  },
+];
+
+/** For tests. */
+export const noSkippedTests = [
+  {
+    selector:
+      'MemberExpression[property.name=/^(skip|only|todo|skipIf|runIf)$/]:has(Identifier[name=/^(it|test|describe|suite)$/])',
+    message: 'Every test runs. One that needs a missing program skips itself: see test/required-program.ts.',
+  },
+];
+
 const vagueNames = '/(Manager|Helper|Helpers|Util|Utils|Impl)$/';
 const nameByPurpose = 'Name it after what it does.';
 

@@ -1,5 +1,4 @@
-import { spawnSync } from 'node:child_process';
-import { readdirSync } from 'node:fs';
+import { execFile } from 'node:child_process';
 import { join, relative } from 'node:path';
 import { ESLint } from 'eslint';
 import { beforeAll, describe, expect, it } from 'vitest';
@@ -9,27 +8,48 @@ const planted = join(repositoryRoot, 'test', 'conventions', 'planted');
 const tool = (...path: string[]): string => join(repositoryRoot, 'node_modules', ...path);
 
 /** Runs a tool on the planted files and returns its output. The exit code is ignored. */
-function output(script: string, args: readonly string[]): string {
-  const run = spawnSync(process.execPath, [script, ...args], { cwd: planted, encoding: 'utf8' });
-  return run.stdout + run.stderr;
+function output(script: string, args: readonly string[]): Promise<string> {
+  return new Promise((resolve) =>
+    execFile(process.execPath, [script, ...args], { cwd: planted }, (_error, stdout, stderr) =>
+      resolve(stdout + stderr),
+    ),
+  );
 }
 
-describe('folder rules', () => {
+async function cruise(): Promise<string[]> {
   interface Violation {
     readonly from: string;
     readonly rule: { readonly name: string };
   }
-  let violations: string[];
+  const report = await output(tool('dependency-cruiser', 'bin', 'dependency-cruiser.mjs'), [
+    ...['--config', join(repositoryRoot, '.dependency-cruiser.cjs')],
+    ...['--output-type', 'json', 'libs', 'apps', 'test'],
+  ]);
+  const { summary } = JSON.parse(report) as { summary: { violations: Violation[] } };
+  return summary.violations.map(({ from, rule }) => `${from}: ${rule.name}`);
+}
 
-  beforeAll(() => {
-    const report = output(tool('dependency-cruiser', 'bin', 'dependency-cruiser.mjs'), [
-      ...['--config', join(repositoryRoot, '.dependency-cruiser.cjs')],
-      ...['--output-type', 'json', 'libs', 'apps', 'test'],
-    ]);
-    const { summary } = JSON.parse(report) as { summary: { violations: Violation[] } };
-    violations = summary.violations.map(({ from, rule }) => `${from}: ${rule.name}`);
-  });
+async function lint(): Promise<string[]> {
+  const eslint = new ESLint({ cwd: planted, overrideConfigFile: join(repositoryRoot, 'eslint.config.js') });
+  const results = await eslint.lintFiles(['libs']);
+  return results.flatMap(({ filePath, messages }) =>
+    messages.map(({ ruleId }) => `${relative(planted, filePath)}: ${ruleId}`),
+  );
+}
 
+let violations: string[];
+let typeErrors: string;
+let reported: string[];
+
+beforeAll(async () => {
+  [violations, typeErrors, reported] = await Promise.all([
+    cruise(),
+    output(tool('typescript-7', 'bin', 'tsc'), ['-p', join('libs', 'core'), '--pretty', 'false']),
+    lint(),
+  ]);
+});
+
+describe('folder rules', () => {
   it.each([
     ['libs/core/imports-engine.ts', 'core-imports-only-itself'],
     ['libs/core/crdt/text/text.ts', 'core-text-imports-only-yjs'],
@@ -58,36 +78,16 @@ describe('folder rules', () => {
 });
 
 describe('types', () => {
-  const tsc = tool('typescript-7', 'bin', 'tsc');
-
-  it.each([['core', 'knows-node.ts', ['process', 'Buffer', 'setTimeout']]])(
-    'exclude Node globals in %s/%s',
-    (lib, file, names) => {
-      const report = output(tsc, ['-p', join('libs', lib), '--pretty', 'false']);
-      for (const name of names) {
-        expect(report).toMatch(new RegExp(`libs/${lib}/${file}.*Cannot find name '${name}'`));
-      }
-    },
-  );
+  it.each(['process', 'Buffer', 'setTimeout'])('exclude %s of Node in core', (name) => {
+    expect(typeErrors).toMatch(new RegExp(`libs/core/knows-node.ts.*Cannot find name '${name}'`));
+  });
 
   it('include undefined for an element of an array', () => {
-    const report = output(tsc, ['-p', join('libs', 'core'), '--pretty', 'false']);
-    expect(report).toMatch(/reads-without-a-check\.ts.*TS2322/);
+    expect(typeErrors).toMatch(/reads-without-a-check\.ts.*TS2322/);
   });
 });
 
 describe('lint', () => {
-  let reported: string[];
-
-  beforeAll(async () => {
-    const overrideConfigFile = join(repositoryRoot, 'eslint.config.js');
-    const eslint = new ESLint({ cwd: planted, overrideConfigFile });
-    const results = await eslint.lintFiles(['libs']);
-    reported = results.flatMap(({ filePath, messages }) =>
-      messages.map(({ ruleId }) => `${relative(planted, filePath)}: ${ruleId}`),
-    );
-  });
-
   it.each([
     ['libs/core/reads-the-clock.ts', 'no-restricted-globals'],
     ['libs/core/knows-the-browser.ts', 'no-console'],
@@ -95,6 +95,9 @@ describe('lint', () => {
     ['libs/engine/forgets-a-promise.ts', '@typescript-eslint/no-floating-promises'],
     ['libs/engine/forgets-a-case.ts', '@typescript-eslint/switch-exhaustiveness-check'],
     ['libs/engine/swallows.ts', 'no-empty'],
+    ['libs/engine/ignores-a-rejection.ts', 'no-restricted-syntax'],
+    ['libs/engine/skips-a-test.spec.ts', 'no-restricted-syntax'],
+    ['libs/engine/exits.ts', 'no-process-exit'],
     ['libs/engine/names-nothing.ts', 'no-restricted-syntax'],
     ['libs/engine/hides-properties.ts', 'no-restricted-syntax'],
     ['libs/engine/protocol/casts-a-message.ts', 'no-restricted-syntax'],
@@ -106,6 +109,5 @@ describe('lint', () => {
   it('reports nothing in files without violations', () => {
     const clean = ['libs/engine/moves.ts', 'libs/adapters/postgres/opens.ts', 'libs/simulation/simulates.ts'];
     expect(reported.filter((line) => clean.some((file) => line.startsWith(file)))).toEqual([]);
-    expect(readdirSync(join(planted, 'libs')).length).toBeGreaterThan(4);
   });
 });

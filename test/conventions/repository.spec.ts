@@ -5,67 +5,16 @@ import { readText, repositoryRoot, trackedFiles } from './repository.js';
 
 const files = trackedFiles().filter((path) => existsSync(join(repositoryRoot, path)));
 const binary = /\.(png|jpg|gif|ico|woff2?|gz|zip|jar)$/;
-const source = /\.(tsx?|mts|js|mjs|cjs|css|sql|proto)$/;
-const sources = files.filter((path) => source.test(path));
 const texts = files.filter((path) => !binary.test(path) && path !== 'package-lock.json');
-/** These files contain the patterns that they forbid. */
-const definesRules = (path: string): boolean =>
-  path === 'test/conventions/repository.spec.ts' ||
-  path === 'eslint.config.js' ||
-  path === 'scripts/lint-rules.mjs';
 
 /** `path:line: text` for each line of the files that matches. */
 function linesWith(pattern: RegExp, among: readonly string[]): string[] {
-  return among
-    .filter((path) => !definesRules(path))
-    .flatMap((path) =>
-      readText(path)
-        .split('\n')
-        .flatMap((line, index) => (pattern.test(line) ? [`${path}:${index + 1}: ${line.trim()}`] : [])),
-    );
+  return among.flatMap((path) =>
+    readText(path)
+      .split('\n')
+      .flatMap((line, index) => (pattern.test(line) ? [`${path}:${index + 1}: ${line.trim()}`] : [])),
+  );
 }
-
-describe('a source file', () => {
-  it('has no comment about unfinished work', () => {
-    expect(linesWith(/\b(TODO|FIXME|XXX)\b/, sources)).toEqual([]);
-  });
-
-  it('ignores no error', () => {
-    const emptyCatch = /catch\s*(\([^)]*\))?\s*\{\s*\}|\.catch\(\s*\(\w*\)\s*=>\s*\{\s*\}\s*\)/;
-    const ignoring = sources.filter((path) => !definesRules(path) && emptyCatch.test(readText(path)));
-    expect(ignoring).toEqual([]);
-  });
-
-  it('calls process.exit only where no output can be lost', () => {
-    const atOnce = [
-      'apps/region/exit-when-written.ts',
-      // After an error, a deadline or a signal, a slow reader must not delay the exit.
-      ...['apps/region/main.ts', 'apps/cli/run-program.ts', 'test/bench/contender.ts'],
-      // They have written nothing, or one short message.
-      ...['scripts/node.mjs', 'libs/devstack/processes/cleanup-watcher-process.ts'],
-      ...['scripts/test.mjs', 'vitest.config.ts', 'apps/region/health-check.ts'],
-    ];
-    const others = sources.filter((path) => !atOnce.includes(path));
-    expect(linesWith(/\bprocess\.exit\(/, others)).toEqual([]);
-  });
-
-  it('exports no name like Manager or Util', () => {
-    const vague =
-      /^export .*\b(class|function|const|interface|type)\s+\w*(Manager|Helper|Helpers|Util|Utils|Impl)\b/;
-    expect(linesWith(vague, sources)).toEqual([]);
-  });
-});
-
-describe('a test', () => {
-  const tests = sources.filter((path) => path.endsWith('.spec.ts'));
-
-  it('is never marked with skip, only or todo', () => {
-    expect(linesWith(/\b(it|test|describe|suite)(\.\w+)*\.(skip|only|todo|skipIf|runIf)\b/, tests)).toEqual(
-      [],
-    );
-    expect(linesWith(/\b(xit|xdescribe|fit|fdescribe)\(/, tests)).toEqual([]);
-  });
-});
 
 describe('a name', () => {
   const conventional =

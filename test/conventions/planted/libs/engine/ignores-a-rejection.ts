@@ -1,0 +1,1 @@
+export const ignored = Promise.resolve().catch(() => {});
