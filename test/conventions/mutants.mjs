@@ -201,7 +201,7 @@ export const mutants = [
     name: 'staleness counts from the arrival of an echo',
     file: 'libs/engine/anti-entropy/staleness.ts',
     find: 'const sinceMillis = echo && this.sentAt.get(echo.number);',
-    replace: 'const sinceMillis = echo && this.parts.clock.monotonicMillis();',
+    replace: 'const sinceMillis = echo && clock.monotonicMillis();',
     spec: 'libs/engine/reads/levels.spec.ts',
     test: 'counts from when the echoed heartbeat was sent, not from when the echo arrived',
   },
