@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { isFullSize, sized } from '../scenario-size.js';
+import { sized } from '../scenario-size.js';
 import { explore, follow } from './explore.js';
 import { JoinModel, joinRules, type JoinBounds, type JoinRules } from './join-model.js';
 
@@ -8,10 +8,8 @@ const statesMax = 5_000_000;
 const once: JoinBounds = { restores: ['eu'], writers: ['us~1', 'eu~1', 'eu~2'] };
 const twice: JoinBounds = { restores: ['eu', 'eu'], writers: ['eu~1'] };
 const twoRegions: JoinBounds = { restores: ['eu', 'ap'], writers: ['eu~1'] };
-const larger: readonly JoinBounds[] = [
-  { ...twice, writers: ['eu~1', 'eu~2'] },
-  { ...twoRegions, writers: ['eu~1', 'ap~1'] },
-];
+const twiceWithWrites: JoinBounds = { ...twice, writers: ['eu~1', 'eu~2'] };
+const twoRegionsWithWrites: JoinBounds = { ...twoRegions, writers: ['eu~1', 'ap~1'] };
 
 const stored = /stores the event of eu~1, which was declared lost/;
 const dropped = /is lost although it had reached Kafka/;
@@ -36,7 +34,7 @@ const needs: Record<keyof JoinRules, readonly [JoinBounds, RegExp]> = {
 };
 
 describe('joining', () => {
-  it.each(sized({ short: [once, twice, twoRegions], full: [once, twice, twoRegions, ...larger] }))(
+  it.each([once, twice, twiceWithWrites, sized({ short: twoRegions, full: twoRegionsWithWrites })])(
     'keeps what had reached Kafka, and no lost event returns: restores of $restores, events of $writers',
     (bounds) => {
       const model = new JoinModel(joinRules, bounds);
@@ -70,7 +68,5 @@ describe('the model of joining finds a counterexample without the rule that', ()
     const model = new JoinModel({ ...joinRules, [rule]: false }, bounds);
     const { counterexample, states } = explore(model, model.initialState(), statesMax);
     expect(counterexample?.violation ?? `none in ${states} states`).toMatch(violation);
-    if (isFullSize)
-      process.stdout.write(`${counterexample?.violation}\n  ${counterexample?.trace.join('\n  ')}\n`);
   });
 });

@@ -3,21 +3,24 @@ import { explore, follow } from './explore.js';
 import { StrongModel } from './strong-model.js';
 import { growing, protocolRules, restoring, shrinking, wrongRules } from './strong-rules.js';
 import type { Bounds } from './strong-state.js';
-import { isFullSize } from '../scenario-size.js';
+import { sized } from '../scenario-size.js';
 
 const whole: Bounds = { epochs: 3, writes: 2, eventuals: 0, reads: true };
 const small: Bounds = { epochs: 2, writes: 2, eventuals: 0, reads: true };
 const withEventuals: Bounds = { epochs: 2, writes: 2, eventuals: 1, reads: true };
+const smallWithEventuals: Bounds = { ...withEventuals, writes: 1, reads: false };
 const statesMax = 20_000_000;
 
 describe('the protocol of strong shards', () => {
   it('loses no decided event, has one leader per epoch, and reads only decided events, in every state', () => {
-    const explored = (isFullSize ? [whole, withEventuals] : [small]).map((bounds) => {
-      const model = new StrongModel(protocolRules, bounds);
-      return explore(model, model.withFirstLeader(), statesMax);
-    });
+    const explored = sized({ short: [small, smallWithEventuals], full: [whole, withEventuals] }).map(
+      (bounds) => {
+        const model = new StrongModel(protocolRules, bounds);
+        return explore(model, model.withFirstLeader(), statesMax);
+      },
+    );
     expect(explored.map(({ counterexample }) => counterexample)).toEqual(explored.map(() => undefined));
-    for (const { states } of explored) expect(states).toBeGreaterThan(isFullSize ? 100_000 : 1_000);
+    for (const { states } of explored) expect(states).toBeGreaterThan(sized({ short: 1_000, full: 100_000 }));
     process.stdout.write(`explored ${explored.map(({ states }) => states).join(' and ')} states\n`);
   });
 
@@ -33,7 +36,7 @@ describe('a change of the membership', () => {
     ['to more members', growing],
   ])('%s loses no decided event, even if some regions do not know of it yet', (name, bounds) => {
     const fewer = { ...bounds, writes: 1, reads: false, later: { ...bounds.later!, epochs: 1 } };
-    const model = new StrongModel(protocolRules, isFullSize ? bounds : fewer);
+    const model = new StrongModel(protocolRules, sized({ short: fewer, full: bounds }));
     const { counterexample, states } = explore(model, model.withFirstLeader(), statesMax);
     expect(counterexample).toBeUndefined();
     process.stdout.write(`explored ${states} states ${name}\n`);
@@ -56,7 +59,10 @@ describe('a region whose database is restored', () => {
   });
 
   it('forgets no vote and no decided event when it joins', () => {
-    const model = new StrongModel(protocolRules, isFullSize ? restoring : { ...restoring, writes: 1 });
+    const model = new StrongModel(
+      protocolRules,
+      sized({ short: { ...restoring, writes: 1 }, full: restoring }),
+    );
     const { counterexample, states } = explore(model, model.withFirstLeader(), statesMax);
     expect(counterexample).toBeUndefined();
     process.stdout.write(`explored ${states} states with a restored database\n`);
@@ -64,20 +70,10 @@ describe('a region whose database is restored', () => {
 });
 
 describe('the model finds a counterexample if', () => {
-  it.each(isFullSize ? wrongRules : wrongRules.filter(({ isSlow }) => !isSlow))(
-    '$name',
-    ({ rules, name, bounds = whole, reads = false, after = [] }) => {
-      const model = new StrongModel(rules, { ...bounds, reads });
-      const { counterexample, states } = explore(
-        model,
-        follow(model, model.withFirstLeader(), after),
-        statesMax,
-      );
-      expect(counterexample, `none in ${states} states`).toBeDefined();
-      if (isFullSize)
-        process.stdout.write(
-          `${name}: ${counterexample?.violation}\n  ${[...after, ...(counterexample?.trace ?? [])].join('\n  ')}\n`,
-        );
-    },
-  );
+  it.each(wrongRules)('$name', ({ rules, bounds = whole, reads = false, after = [], shortcut = [] }) => {
+    const model = new StrongModel(rules, { ...bounds, reads });
+    const start = follow(model, model.withFirstLeader(), [...after, ...sized({ short: shortcut, full: [] })]);
+    const { counterexample, states } = explore(model, start, statesMax);
+    expect(counterexample, `none in ${states} states`).toBeDefined();
+  });
 });

@@ -70,8 +70,8 @@ export const protocolRules = {
 export type StrongRules = typeof protocolRules;
 
 interface SearchOptions {
-  /** The counterexample is not among the first few thousand states, so only `npm run test:scenarios` searches for it. */
-  readonly isSlow?: boolean;
+  /** The first steps of a counterexample that takes long to find. The short size begins its search after them. */
+  readonly shortcut?: readonly string[];
   /** The counterexample is a read. */
   readonly reads?: boolean;
   /** Default: one membership with three regions. */
@@ -137,7 +137,7 @@ export const wrongRules: readonly WrongRule[] = [
         return { promised: position.epoch, position };
       },
     },
-    { isSlow: true },
+    { shortcut: [written, 'eu promises 2 to eu'] },
   ),
   wrong('a region promises the same epoch twice', {
     requestPromise: (record, epoch, stored) =>
@@ -163,13 +163,13 @@ export const wrongRules: readonly WrongRule[] = [
         stored(findTermStart(record.termStarts, candidate.adopted.epoch)?.leader ?? '') >=
           candidate.adopted.seq,
     },
-    { isSlow: true },
+    { shortcut: [written, 'eu promises 3 to eu', 'ap stores us:2'] },
   ),
   wrong('a handover needs no promises', { startsWithoutPromises: true }),
   wrong(
     'a leader answers reads without asking a majority',
     { isConfirmedByMajority: () => true },
-    { isSlow: true, reads: true },
+    { shortcut: ['eu promises 2 to eu', 'ap promises 2 to eu'], reads: true },
   ),
   wrong(
     'a position does not include the log before its epoch',
@@ -184,7 +184,7 @@ export const wrongRules: readonly WrongRule[] = [
         findTermStart(record.termStarts, candidate.epoch) === undefined &&
         reaches(positionWithoutHistory(record.termStarts, stored), candidate.adopted),
     },
-    { isSlow: true, reads: true },
+    { shortcut: [written, 'eu promises 2 to eu', 'us promises 2 to eu', 'eu stores us:2'], reads: true },
   ),
   wrong(
     'a candidate starts its term before it has stored the adopted log',
@@ -192,12 +192,12 @@ export const wrongRules: readonly WrongRule[] = [
       mayStartTerm: (record, candidate, stored) =>
         mayStartTerm(record, { ...candidate, adopted: noPosition }, stored),
     },
-    { isSlow: true },
+    { shortcut: [written, 'us promises 2 to us', 'eu promises 2 to us'] },
   ),
   wrong(
     'a minority of promises elects a leader',
     { electionResult: (promises, _known, own) => electionResult(promises, firstMembership(['us']), own) },
-    { isSlow: true },
+    { shortcut: ['eu promises 2 to eu', 'us promises 2 to eu', 'us promises 3 to us'] },
   ),
   wrong('a minority of acks decides an event', {
     decidedPosition: (termStart, acks) => decidedPosition(termStart, acks, [...acks.keys()].slice(0, 1)),
@@ -210,7 +210,7 @@ export const wrongRules: readonly WrongRule[] = [
   wrong(
     'a term start that is not decided discards events',
     { decidedByTermStart: (termStarts, stored) => positionOf(termStarts, stored) },
-    { isSlow: true },
+    { shortcut: [written, 'us promises 3 to us'] },
   ),
   wrong(
     'a candidate needs a majority of its own membership only',
@@ -235,12 +235,12 @@ export const wrongRules: readonly WrongRule[] = [
           : { kind: 'waiting' };
       },
     },
-    { isSlow: true, bounds: growing },
+    { shortcut: ['eu promises 6 to eu', 'us promises 6 to eu', 'us promises 7 to us'], bounds: growing },
   ),
   wrong(
     'a majority of the first membership decides events of the second',
     { membersOf: (known) => known[0].members },
-    { isSlow: true, bounds: growing },
+    { shortcut: ['us promises 6 to us', 'eu promises 6 to us'], bounds: growing },
   ),
   wrong(
     'a region forgets its promise when it restarts',
@@ -251,7 +251,7 @@ export const wrongRules: readonly WrongRule[] = [
           noEpoch,
         ),
     },
-    { isSlow: true },
+    { shortcut: ['us promises 2 to us', 'eu promises 2 to us'] },
   ),
   wrong(
     'a restored region continues without joining',
