@@ -40,7 +40,7 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 
 \`handover\`, \`region\`, \`type move\` and \`escrow\` change how the regions work together. Without \`--apply\` they only show what would change.
 
-This page is generated from the program. To update it, run \`npm run test:unit -- apps/cli/program.spec.ts -u\`.
+This page is generated from the program. To update it, run \`npm run test:one -- apps/cli/program.spec.ts -u\`.
 `;
 
 /** Options that the introduction explains. */

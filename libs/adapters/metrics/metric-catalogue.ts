@@ -2,7 +2,7 @@ import type { CounterName, GaugeName, HistogramName } from '@atoll/engine/ports/
 
 /**
  * All metrics. To add one: add its name in `engine/ports/telemetry.ts` and its entry here, call `telemetry.count`, `gauge` or
- * `observe`, and write `docs/reference/metrics.md` again with `npm run test:unit -- libs/adapters/metrics -u`. Alerts are
+ * `observe`, and write `docs/reference/metrics.md` again with `npm run test:one -- libs/adapters/metrics -u`. Alerts are
  * in `deploy/prometheus/atoll.rules.yml`.
  */
 export interface MetricEntry {
