@@ -25,7 +25,7 @@ const vitest = await createVitest(
   {
     ...config,
     // The cache on disk knows a module by the text of its file, which a planted bug does not change.
-    test: { testTimeout, maxWorkers: 2, fsModuleCache: false },
+    test: { testTimeout, maxWorkers: 2, isolate: false, fsModuleCache: false },
     plugins: [{ name: 'planted-bug', enforce: 'pre', load: (path) => planted.get(path) }],
   },
 );

@@ -349,7 +349,7 @@ export const mutants = [
     file: 'libs/engine/executor/executor.ts',
     find: 'sent = decided;',
     replace:
-      'for (const { decision, commit } of decided) this.parts.listener.committed(decision.work.queues.state, { own: commit?.events ?? [], received: [], unapplied: [] });',
+      'for (const one of decided) this.changeState(one)?.();',
     spec: 'libs/engine/executor/executor.spec.ts',
     test: 'is neither answered nor published before its batch commits',
   },
@@ -423,8 +423,8 @@ export const mutants = [
     find: 'const left = state.filter((write) => !covers(write.dot));',
     replace:
       'const left = state.filter((write) => !covers(write.dot) && compareTimes(write.time, time) > 0);',
-    spec: 'libs/core/entity/apply-event.property.spec.ts',
-    test: 'in any causal order, the value matches the definition',
+    spec: 'libs/core/crdt/registers/last-writer-wins.spec.ts',
+    test: 'shows the other concurrent write after a delete',
   },
   {
     rule: '§4',

@@ -68,7 +68,11 @@ describe('a region that returns to a snapshot', () => {
     world.links.isolate('us', ['eu']);
     world.links.rejoin('ap', ['eu']);
     await returnTo(world, snapshot);
+    const promisesOfEu = (): string[] =>
+      [...world.databases.get('eu')!.shards.values()].map(({ promised }) => promised);
+    const restored = promisesOfEu();
     await world.clock.advance(30_000);
+    expect(promisesOfEu()).toEqual(restored);
     expect(world.region('eu').refusal?.message).toContain('us');
     world.links.rejoin('us', ['eu', 'ap']);
     await joined(world, 'eu');
