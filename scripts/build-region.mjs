@@ -10,7 +10,10 @@ import { root } from './node.mjs';
 const folder = join(root, 'apps', 'region');
 const dir = join(folder, 'dist', 'bundle');
 
-/** These stay installed packages: they read files beside their code, or are loaded or patched through `require`. */
+/**
+ * These stay installed packages: they read files beside their code, or are loaded or patched through `require`. The `dependencies`
+ * of `@atoll/region` are the packages that the bundle loads, and its `devDependencies` are those in the bundle.
+ */
 const installed = /^(@grpc\/|kafkajs$|@platformatic\/wasm-utils$)/;
 
 /** Nest imports these on demand, for features that a region does not use. */
@@ -32,7 +35,7 @@ export async function buildRegion() {
     resolve: { conditionNames: ['atoll-source', 'node', 'default'] },
     tsconfig: false,
     transform: { target: 'node22.22', decorator: { legacy: true, emitDecoratorMetadata: true } },
-    plugins: [licences(), schemaPackage(), sourceLines()],
+    plugins: [lighterKafkaClient(), licences(), schemaPackage(), sourceLines()],
     onLog: (level, log, handle) => handle(log.code === 'UNRESOLVED_IMPORT' ? 'error' : level, log),
   });
   await bundle.write({
@@ -45,6 +48,32 @@ export async function buildRegion() {
     sourcemapExcludeSources: true,
   });
   await bundle.close();
+}
+
+const compileOnFirstUse = `
+const compileNow = ajv.compile.bind(ajv);
+ajv.compile = (schema) => function validate(value) {
+  const compiled = compileNow(schema); // Ajv keeps the result for each schema
+  const isValid = compiled(value);
+  validate.errors = compiled.errors;
+  return isValid;
+};`;
+
+/**
+ * Removes work that @platformatic/kafka 2.12 does when it is loaded. It compiles 40 validators of options, which takes a third of
+ * a second and serves only its strict mode. And it loads the libraries for schema registries.
+ */
+function lighterKafkaClient() {
+  return {
+    name: 'lighter-kafka-client',
+    transform: {
+      filter: { id: /@platformatic\/kafka\/dist\/(utils\.js$|registries\/)/ },
+      handler: (code, id) =>
+        id.endsWith('/dist/utils.js')
+          ? { code: code + compileOnFirstUse, map: null }
+          : { moduleSideEffects: false },
+    },
+  };
 }
 
 /**
@@ -88,3 +117,5 @@ function placesOf(segments) {
   }
   return places.join(' ');
 }
+
+if (process.argv[1] === import.meta.filename) await buildRegion();

@@ -37,7 +37,9 @@ describe('the bundle of a region', () => {
     };
     const region = spawn(process.execPath, [regionProgram], { env });
     onTestFinished(() => void region.kill('SIGKILL'));
-    const { value: logged } = await createInterface({ input: region.stderr })[Symbol.asyncIterator]().next();
+    const { value: logged = '' } = await createInterface({ input: region.stderr })
+      [Symbol.asyncIterator]()
+      .next();
     expect(logged).toContain('the database does not respond yet');
     const { stack } = JSON.parse(logged).error as { readonly stack: string };
     expect(stack).not.toContain('bundle');
