@@ -5,11 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { repositoryRoot } from '../paths.js';
-import { itInFullSize } from '../scenario-size.js';
 
 /** Installs run on a busy machine and may fetch packages. */
 const installMillisMax = 600_000;
-const startMillisMax = 200_000;
 
 const installOptions = ['--no-audit', '--no-fund', '--loglevel=error'];
 
@@ -26,6 +24,8 @@ async function run(command: string, args: readonly string[], cwd: string): Promi
   expect(code, `${command} ${args.join(' ')}\n${output}`).toBe(0);
   return output;
 }
+
+const programOf = (folder: string, name: string): string => join(folder, 'node_modules', '.bin', name);
 
 /** Packs everything that is published, as the first page describes, and returns the tarball of each package. */
 async function packAll(): Promise<ReadonlyMap<string, string>> {
@@ -44,7 +44,7 @@ async function project(
   const folder = join(scratch, name);
   await mkdir(folder);
   await writeFile(join(folder, 'package.json'), JSON.stringify({ name, private: true, type: 'module' }));
-  await run('npm', ['install', ...installOptions, ...tarballs, ...others], folder);
+  await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs, ...others], folder);
   return folder;
 }
 
@@ -120,65 +120,73 @@ beforeAll(async () => {
   tarballs = await packAll();
   const of = (...names: readonly string[]): string[] =>
     names.map((name) => tarballs.get(`@atoll/${name}`) ?? name);
+  const forService = of('schema', 'client', 'api', 'core');
+  // Without the adapters and the engine, whose dependencies would hide one that the bundle of the region lacks.
+  const forTests = [...forService, ...of('testing', 'cli', 'devstack', 'region')];
   const compiler = ['typescript', '@types/node'];
-  service = await project('service', of('schema', 'client', 'api', 'core'), ['zod', ...compiler]);
+  [service, tests] = await Promise.all([
+    project('service', forService, ['zod', ...compiler]),
+    project('tests', forTests, compiler),
+  ]);
   await writeFile(join(service, 'atoll.config.ts'), declaration);
   await writeFile(join(service, 'cart.ts'), cart);
-  tests = await project('tests', [...tarballs.values()], compiler);
 }, installMillisMax);
 
 afterAll(() => rm(scratch, { recursive: true, force: true }));
 
-async function installShop(name: string): Promise<string> {
+async function copyShop(name: string): Promise<string> {
   const shop = join(scratch, name);
   await cp(join(repositoryRoot, 'examples', 'shop'), shop, { recursive: true });
-  await run('npm', ['install', ...installOptions, ...tarballs.values()], shop);
   return shop;
 }
 
-describe('the published packages, installed outside the repository', () => {
-  it('compile a declaration and what is typed by it', async () => {
-    await writeFile(join(service, 'client.ts'), typedClient);
-    await writeFile(join(service, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
-    await run('npx', ['tsc', '-p', '.'], service);
-  }, 60_000);
+let lastWithRegions: Promise<unknown> = Promise.resolve();
 
-  it(
-    'merge a removal with a concurrent add, in a typed test with three regions',
-    async () => {
+/** Like `run`, for a command that starts regions. Those run one after another, while the other tests install and compile. */
+function runWithRegions(command: string, args: readonly string[], cwd: string): Promise<string> {
+  const running = lastWithRegions.then(() => run(command, args, cwd));
+  lastWithRegions = Promise.allSettled([running]);
+  return running;
+}
+
+describe.concurrent(
+  'the published packages, installed outside the repository',
+  { timeout: installMillisMax },
+  () => {
+    it('compile a declaration and what is typed by it', async () => {
+      await writeFile(join(service, 'client.ts'), typedClient);
+      await writeFile(join(service, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
+      await run(programOf(service, 'tsc'), ['-p', '.'], service);
+    });
+
+    it('merge a removal with a concurrent add, in a typed test with three regions', async () => {
       await writeFile(join(tests, 'cart.test.ts'), partitionTest(join(service, 'atoll.config.ts')));
       const options = { ...compilerOptions, allowImportingTsExtensions: true };
       await writeFile(join(tests, 'tsconfig.json'), JSON.stringify({ compilerOptions: options }));
-      await run('npx', ['tsc', '-p', '.'], tests);
-      await run(process.execPath, ['--test', 'cart.test.ts'], tests);
-    },
-    startMillisMax,
-  );
+      await run(programOf(tests, 'tsc'), ['-p', '.'], tests);
+      await runWithRegions(process.execPath, ['--test', 'cart.test.ts'], tests);
+    });
 
-  it(
-    'run the example shop with Nest 11 and Jest in CommonJS',
-    async () => {
-      const shop = await installShop('shop');
-      await run('npx', ['tsc', '--noEmit', '-p', '.'], shop);
-      await run('npx', ['jest'], shop);
-    },
-    installMillisMax,
-  );
+    it('run the example shop with Nest 11 and Jest in CommonJS', async () => {
+      const shop = await copyShop('shop');
+      await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], shop);
+      await run(programOf(shop, 'tsc'), ['--noEmit', '-p', '.'], shop);
+      await runWithRegions(programOf(shop, 'jest'), [], shop);
+    });
 
-  itInFullSize(
-    'run the example shop with the current Nest',
-    async () => {
-      const shop = await installShop('current-shop');
+    it('run the example shop with the current Nest', async () => {
+      const shop = await copyShop('current-shop');
+      await run('npm', ['pkg', 'delete', 'devDependencies'], shop);
       const current = ['common', 'core', 'platform-express'].map((name) => `@nestjs/${name}@latest`);
-      await run('npm', ['install', ...installOptions, ...current, 'vitest'], shop);
-      await run('npx', ['vitest', 'run', '--globals', '--testTimeout=180000', '--hookTimeout=180000'], shop);
-    },
-    installMillisMax,
-  );
+      await run('npm', ['install', ...installOptions, ...tarballs.values(), ...current, 'vitest'], shop);
+      const args = ['run', '--globals', '--testTimeout=180000', '--hookTimeout=180000'];
+      await runWithRegions(programOf(shop, 'vitest'), args, shop);
+    });
 
-  it('have a command line', async () => {
-    expect(
-      await run('npx', ['--no', '--', 'atoll', '--output', 'text', 'region', '--help'], tests),
-    ).toContain('kill all service processes');
-  }, 60_000);
-});
+    it('have a command line', async () => {
+      expect(
+        await run('npx', ['--no', '--', 'atoll', '--output', 'text', 'region', '--help'], tests),
+      ).toContain('kill all service processes');
+    });
+  },
+);
