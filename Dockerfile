@@ -1,5 +1,5 @@
-# The service of one region. Settings come from the environment (apps/region/config/settings.ts names every key), and
-# ATOLL_CONFIG names the module that declares the entity types: those of the tour, unless another one is mounted.
+# The service of one region. Settings come from the environment (docs/reference/settings.md). The image has no entity types:
+# mount the file that `atoll build` makes of your declaration, and name it in ATOLL_CONFIG.
 FROM debian:bookworm-slim AS tools
 RUN apt-get update \
   && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl \
@@ -12,42 +12,44 @@ RUN /tmp/node/install-node.sh /opt/tools \
   && cp -P /opt/tools/lib/*.so.* /opt/node/lib/
 # Certificates of the base image, for builds behind a corporate proxy.
 ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt PATH=/opt/tools/bin:$PATH
-WORKDIR /app
+WORKDIR /build
 
 # Only the manifests, so that changed sources do not cause packages to be installed again.
 FROM tools AS manifests
 COPY . .
 RUN find . -type f ! -name package.json ! -name package-lock.json ! -name .npmrc -delete && find . -type d -empty -delete
 
-FROM tools AS installer
-COPY --from=manifests /app ./
-
-FROM installer AS dependencies
-RUN npm ci --omit=dev --omit=optional --ignore-scripts --workspace @atoll/region
-
-FROM installer AS build
-RUN npm ci --ignore-scripts
-COPY tsconfig.base.json tsconfig.build.json ./
-COPY scripts scripts
-COPY libs libs
-COPY apps apps
-# The compiled packages, without their sources.
-RUN node scripts/build.mjs --programs \
-  && mkdir programs && find libs apps -type d \( -name dist -o -name proto \) -prune -exec cp -r --parents {} programs \;
+# /build gets the packages that go into the bundle, and /app those that the bundle loads.
+FROM tools AS build
+COPY --from=manifests /build ./
+RUN cp -r /build /app \
+  && npm ci --ignore-scripts --workspace @atoll/region \
+  && cd /app \
+  && npm pkg delete devDependencies --workspace @atoll/region \
+  && npm ci --ignore-scripts --omit=optional --prefer-offline --workspace @atoll/region \
+  && rm -r package.json package-lock.json test apps/cli apps/console apps/demo
+COPY . .
+RUN node scripts/build-region.mjs \
+  && rm apps/region/dist/bundle/*.map \
+  && cp -r --parents LICENSE apps/region/dist/bundle libs/api/proto /app
 
 FROM debian:bookworm-slim
-RUN useradd --system --uid 990 --user-group atoll
-WORKDIR /app
 COPY --from=tools /opt/node /opt/node
-COPY --from=dependencies /app ./
-COPY --from=build /app/programs ./
 ENV PATH=/opt/node/bin:$PATH \
   NODE_ENV=production \
-  ATOLL_CONFIG=/app/apps/demo/dist/tour/atoll.config.js \
   ATOLL_HTTP=0.0.0.0:7410 \
   ATOLL_GRPC=0.0.0.0:7420
-USER atoll
 EXPOSE 7410 7420
 HEALTHCHECK --interval=2s --timeout=3s --start-period=60s \
-  CMD ["node", "apps/region/dist/health-check.js"]
-ENTRYPOINT ["node", "apps/region/dist/main.js"]
+  CMD ["node", "/app/apps/region/dist/bundle/health-check.js"]
+ENTRYPOINT ["node", "/app/apps/region/dist/bundle/main.js"]
+WORKDIR /app
+COPY --from=build /app ./
+# Fills Node's compile cache. Node keeps one for each user, so the user of the region writes it. Afterwards it is read-only.
+RUN useradd --system --uid 990 --user-group atoll \
+  && cd apps/region/dist/bundle \
+  && install -d -o atoll compile-cache \
+  && NODE_COMPILE_CACHE=$PWD/compile-cache setpriv --reuid atoll --regid atoll --clear-groups \
+    node --import ./start-region.js --import ./platformatic-driver.js --eval '' \
+  && chown -R root:root compile-cache && chmod -R a+rX compile-cache
+USER atoll

@@ -1,6 +1,8 @@
 # Three regions, each with its own Postgres, Kafka broker and service.
 #
 #   node scripts/compose-env.mjs     once: writes .env with random passwords, tokens and keys
+#   node bin/atoll.js build apps/demo/tour/atoll.config.ts --out dist/atoll.config.js
+#                                    the entity types: those of the tour, or name your own declaration
 #   docker compose up --build        then http://localhost:7410 (us), 7411 (eu), 7412 (ap); the tokens are in .env
 #                                    http://localhost:3000 is the dashboard
 #
@@ -56,8 +58,10 @@ x-region: &region
   build: .
   image: ${ATOLL_REGION_IMAGE:-localhost/atoll-region:local}
   restart: unless-stopped
+  configs: [{ source: declaration, target: /etc/atoll/atoll.config.js }]
 
 x-region-environment: &region-environment
+  ATOLL_CONFIG: /etc/atoll/atoll.config.js
   ATOLL_TOKENS: ${ATOLL_TOKENS:?run node scripts/compose-env.mjs first}
   ATOLL_PEER_KEYS: ${ATOLL_PEER_KEYS:?run node scripts/compose-env.mjs first}
   ATOLL_PUBLIC_KEYS: ${ATOLL_PUBLIC_KEYS:?delete .env and run node scripts/compose-env.mjs}
@@ -188,6 +192,9 @@ services:
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/provisioning/dashboards/atoll.json
     volumes: ['./deploy/grafana:/etc/grafana/provisioning:ro']
     ports: ['127.0.0.1:3000:3000']
+
+configs:
+  declaration: { file: ./dist/atoll.config.js }
 
 secrets:
   metrics-token: { environment: ATOLL_METRICS_TOKEN }

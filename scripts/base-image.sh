@@ -28,5 +28,7 @@ if compgen -G "$extra_certificates/*.crt" >/dev/null; then
   hooks+=(--customize-hook="copy-in $extra_certificates /usr/local/share" --customize-hook='chroot "$1" update-ca-certificates')
 fi
 
-mmdebstrap --quiet --variant=minbase --include=ca-certificates "${hooks[@]}" bookworm "$scratch/rootfs.tar" "${sources[@]}"
+# As in the official image, dpkg does not flush each file.
+mmdebstrap --quiet --variant=minbase --include=ca-certificates --dpkgopt=force-unsafe-io "${hooks[@]}" \
+  bookworm "$scratch/rootfs.tar" "${sources[@]}"
 docker import "$scratch/rootfs.tar" "$image" >/dev/null

@@ -20,6 +20,11 @@ build() { # image, Dockerfile
   fi
 }
 
-build localhost/atoll-postgres deploy/images/postgres/Dockerfile
-build localhost/atoll-kafka deploy/images/kafka/Dockerfile
-build localhost/atoll-region Dockerfile
+# At the same time, because each build often waits for a download.
+builds=()
+build localhost/atoll-postgres deploy/images/postgres/Dockerfile & builds+=($!)
+build localhost/atoll-kafka deploy/images/kafka/Dockerfile & builds+=($!)
+build localhost/atoll-region Dockerfile & builds+=($!)
+code=0
+for pid in "${builds[@]}"; do wait "$pid" || code=1; done
+exit $code

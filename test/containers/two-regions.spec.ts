@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed, vi } from 'vitest';
@@ -132,5 +133,31 @@ describe('two regions in containers', () => {
   it('reject a request without a token', async () => {
     const response = await fetch(`${us.url}/v1/entities/profile/ada`);
     expect(response.status).toBe(401);
+  });
+
+  it('serve the page of the API, and name their version', async () => {
+    expect(await (await fetch(`${us.url}/docs/viewer.js`)).text()).toContain('rapi-doc');
+    const description = await (await fetch(`${us.url}/openapi.json`)).json();
+    expect(description).toMatchObject({ info: { version: expect.stringMatching(/^\d+\.\d+\.\d+/) } });
+  });
+});
+
+describe('the image of a region', () => {
+  function runImage(options: readonly string[], args: readonly string[] = []) {
+    const image = process.env.ATOLL_REGION_IMAGE ?? '';
+    return spawnSync('docker', ['run', '--rm', '--network=none', ...options, image, ...args], {
+      encoding: 'utf8',
+    });
+  }
+
+  it('has no entity types, and says so without ATOLL_CONFIG', () => {
+    const { status, stderr } = runImage([]);
+    expect(stderr).toMatch(/^ATOLL_CONFIG is missing: a region needs the declaration .*`atoll build`/m);
+    expect(status).toBe(1);
+  });
+
+  it('has the packages that the driver for kafkajs loads', () => {
+    const { status, stderr } = runImage(['--entrypoint=node'], ['apps/region/dist/bundle/kafkajs-driver.js']);
+    expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
   });
 });

@@ -100,7 +100,8 @@ function describeProblem(
   error: z.ZodError,
   regions: string,
 ): string {
-  if (raw === undefined) return `${key.env} is missing; for example ${key.env}=${key.example}`;
+  const why = 'ifMissing' in key ? `: ${key.ifMissing}` : '';
+  if (raw === undefined) return `${key.env} is missing${why}; for example ${key.env}=${key.example}`;
   const issues = 'secret' in key ? error.issues.map((issue) => withoutSecrets(issue, regions)) : error.issues;
   const reasons = new Set(issues.flatMap((issue) => messagesOf(issue, [])));
   const shown = 'secret' in key ? '' : `, not ${JSON.stringify(raw.value)}`;

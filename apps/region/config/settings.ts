@@ -194,6 +194,8 @@ interface SettingDefinition {
   readonly schema: z.ZodType;
   /** Text of the reference page. */
   readonly description: string;
+  /** What the error message adds if a required setting is missing. */
+  readonly ifMissing?: string;
   /** Error messages do not show the value. */
   readonly secret?: boolean;
   /** The environment variable contains YAML or JSON. */
@@ -310,6 +312,7 @@ export const settingDefinitions = {
     example: '/etc/atoll/atoll.config.js',
     schema: z.string().min(1),
     description: 'Path of the TypeScript or JavaScript module whose default export is `defineAtoll(…)`',
+    ifMissing: 'a region needs the declaration of your entity types, and `atoll build` makes that file',
   },
   tokens: {
     env: 'ATOLL_TOKENS',
