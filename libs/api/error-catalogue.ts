@@ -16,7 +16,7 @@ export const grpcStatusNumbers = {
   UNAUTHENTICATED: 16,
 } as const;
 
-export type GrpcStatusName = keyof typeof grpcStatusNumbers;
+type GrpcStatusName = keyof typeof grpcStatusNumbers;
 
 export interface ErrorEntry {
   readonly httpStatus: number;

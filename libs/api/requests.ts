@@ -58,7 +58,7 @@ const version = z
   .max(versionLengthMax)
   .meta({ description: 'The ETag of a read or write, with or without its quotes', example: 'ZXV-MSAz' });
 
-export const operation = z.looseObject({ field: text(256).min(1), op: text(64).min(1) }).meta({
+const operation = z.looseObject({ field: text(256).min(1), op: text(64).min(1) }).meta({
   id: 'Operation',
   description:
     'One operation on one field: `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. Registers: `set` value. Counters: `increment` by. Sets: `add`, `remove` element. Flag: `enable`, `disable`. Max, min: `raise`, `lower` value. Ordered status: `advance` to. Map: `at` key then `{ op, … }`, `remove` key. Text: `splice` index, delete, insert; `update` update (base64).',
@@ -90,7 +90,7 @@ export const patchRequest = z
     example: { name: 'Ada' },
   });
 
-export const batchChange = z
+const batchChange = z
   .strictObject({
     type: typeName,
     id: entityId,

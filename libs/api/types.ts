@@ -156,7 +156,7 @@ export interface EntityPage {
   readonly session: string;
 }
 
-export interface HybridTime {
+interface HybridTime {
   readonly wallMillis: number;
   readonly counter: number;
 }

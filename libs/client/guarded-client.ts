@@ -65,7 +65,7 @@ export interface GuardedClient<D extends DeclaredTypes> {
 }
 
 /** `Atoll-Consistency` of weak reads. */
-export type WeakLevel = 'eventual' | 'session' | 'causal' | 'quorum' | `bounded;max=${string}`;
+type WeakLevel = 'eventual' | 'session' | 'causal' | 'quorum' | `bounded;max=${string}`;
 
 /** Marks a read for validation by the leader of the shard. */
 export function validated<T extends string>(read: GuardedRead<T, 'weak' | 'strong'>): Validated<T> {

@@ -15,9 +15,9 @@ import { SessionContext, type SessionOptions } from './session-context.js';
 import { takeUnits, type Units } from './take-units.js';
 
 /** `Atoll-Consistency`: docs/reference/consistency.md explains the levels. */
-export type Consistency = 'eventual' | 'session' | 'causal' | 'quorum' | 'strong' | `bounded;max=${string}`;
+type Consistency = 'eventual' | 'session' | 'causal' | 'quorum' | 'strong' | `bounded;max=${string}`;
 
-export interface ReadOptions {
+interface ReadOptions {
   /**
    * Default: what the session has seen. If those changes are in a region that is out of reach, the read answers without them
    * and has `syncing`. A level that is given is kept, or the read fails.
@@ -40,7 +40,7 @@ export interface Read<E> {
   readonly region: string;
 }
 
-export interface ChangeOptions extends Pick<ReadOptions, 'maxWaitMillis'> {
+interface ChangeOptions extends Pick<ReadOptions, 'maxWaitMillis'> {
   /** Fails with `precondition_failed` unless the entity has the `version` of this read. */
   readonly ifUnchanged?: Pick<Read<unknown>, 'version'>;
   /** Fails with `precondition_failed` unless the entity exists. Default: a change creates the entity. */
@@ -82,7 +82,7 @@ export interface Changed<E> {
 }
 
 /** All entities of one type. */
-export interface EntityApi<E> {
+interface EntityApi<E> {
   read(id: string, options?: ReadOptions): Promise<Read<E>>;
   /** At most 500 entities, in the order of the ids. */
   readMany(ids: readonly string[], options?: ReadOptions): Promise<readonly Read<E>[]>;

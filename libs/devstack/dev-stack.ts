@@ -6,7 +6,7 @@ import type { RegionPorts } from './ports.js';
 export type StackPart = 'postgres' | 'kafka';
 
 /** The addresses of a region, as plain data. */
-export interface RegionDescriptor {
+interface RegionDescriptor {
   readonly region: string;
   readonly postgresUrl: string;
   /** `host:port` of the brokers, for clients in the same region. */

@@ -22,8 +22,8 @@ export interface Atoll<E extends Entities = Entities> {
  * Limits. Each type has a database view, a metric label and a part of each heartbeat, and each field a part
  * of each entity.
  */
-export const entityTypesMax = 1_000;
-export const fieldsMax = 256;
+const entityTypesMax = 1_000;
+const fieldsMax = 256;
 
 const brand = Symbol.for('atoll.declaration');
 

@@ -16,7 +16,7 @@ import { atollProgram } from './atoll-program.js';
 import { RecentLines, StartFailed, type Regions, type Server, type StartedRegions } from './regions.js';
 
 /** The images of a region's containers. */
-export interface Images {
+interface Images {
   readonly region: string;
   readonly postgres: string;
   readonly kafka: string;

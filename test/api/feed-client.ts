@@ -1,4 +1,4 @@
-export interface FeedEvent {
+interface FeedEvent {
   readonly id: string;
   readonly event: string;
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- tests look into notices of any type

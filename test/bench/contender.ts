@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 
 /** CPU time since the start of the process, and its resident memory. */
-export interface ProcessUsage {
+interface ProcessUsage {
   readonly cpuMicros: number;
   readonly residentBytes: number;
 }

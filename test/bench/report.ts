@@ -77,7 +77,7 @@ function costCells(slices: readonly { readonly costs?: EventCosts }[]): TableRow
 }
 
 /** Columns in the order of their first use, without empty ones. */
-export function renderTable(rows: readonly TableRow[]): string {
+function renderTable(rows: readonly TableRow[]): string {
   const names = new Set(rows.flatMap(({ cells }) => Object.keys(cells)));
   const columns = [...names].filter((name) => rows.some(({ cells }) => (cells[name] ?? '') !== ''));
   const lines = [

@@ -33,7 +33,7 @@ export interface BenchServers {
   close(): Promise<void>;
 }
 
-export interface ServerUsage {
+interface ServerUsage {
   /** CPU time; `undefined` if the system or a foreign server does not provide it. */
   readonly postgresMicros: number | undefined;
   readonly kafkaMicros: number | undefined;

@@ -348,8 +348,7 @@ export const mutants = [
     name: 'an event is published before its batch commits',
     file: 'libs/engine/executor/executor.ts',
     find: 'sent = decided;',
-    replace:
-      'for (const one of decided) this.changeState(one)?.();',
+    replace: 'for (const one of decided) this.changeState(one)?.();',
     spec: 'libs/engine/executor/executor.spec.ts',
     test: 'is neither answered nor published before its batch commits',
   },

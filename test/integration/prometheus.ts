@@ -8,7 +8,7 @@ import { freePort } from '../api/free-port.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { until } from './until.js';
 
-export const rulesPath = join(repositoryRoot, 'deploy/prometheus/atoll.rules.yml');
+const rulesPath = join(repositoryRoot, 'deploy/prometheus/atoll.rules.yml');
 
 export interface QueryResult {
   readonly metric: Readonly<Record<string, string>>;

@@ -24,7 +24,7 @@ export type Entry =
   | { readonly kind: 'eventual' }
   | { readonly kind: 'termStart'; readonly termStart: TermStart };
 
-export interface Candidate {
+interface Candidate {
   readonly epoch: number;
   /** By region, its position when it gave the promise; `undefined`: it has given none. */
   readonly promises: readonly (Position | undefined)[];

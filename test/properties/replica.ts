@@ -197,7 +197,7 @@ export class IncrementalResolutions {
 }
 
 /** A conflict without resolutions. */
-export function tracked(type: EntityType, pair: ConflictPair, events: readonly Event[]): TrackedConflict {
+function tracked(type: EntityType, pair: ConflictPair, events: readonly Event[]): TrackedConflict {
   const [low, high] = [pair.low, pair.high].map((dot) =>
     events.find((event) => dotKey(event.dot) === dotKey(dot)),
   );

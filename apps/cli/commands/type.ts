@@ -60,7 +60,7 @@ export function addTypeCommands(program: Command, invocation: Invocation): void 
 }
 
 /** `eventual in 15 shards, closing in 1 shard (3: closed by eu, us)` */
-export function describeShards(shards: readonly ShardMode[]): string {
+function describeShards(shards: readonly ShardMode[]): string {
   const byMode = Map.groupBy(shards, ({ mode }) => mode);
   return [...byMode]
     .map(([mode, of]) => {

@@ -36,7 +36,7 @@ export interface Streams {
  * Writes control characters as `\u001b`, except line ends. Names and values come from other people, and a terminal would obey
  * them. In JSON this changes only the notation.
  */
-export function withoutControls(text: string): string {
+function withoutControls(text: string): string {
   return text.replace(/[\u0000-\u0009\u000b-\u001f\u007f-\u009f]/g, (character) => {
     return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
   });

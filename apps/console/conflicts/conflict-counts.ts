@@ -12,7 +12,7 @@ async function readCounts(region: string): Promise<readonly ConflictCount[]> {
 }
 
 /** Entities with conflicts that a person must decide. */
-export const countForPeople = (counts: readonly ConflictCount[]): number =>
+const countForPeople = (counts: readonly ConflictCount[]): number =>
   counts.reduce((sum, { decision, entities }) => sum + (decision === 'person' ? entities : 0), 0);
 
 /** The open conflicts of each field, as each region counts them. */

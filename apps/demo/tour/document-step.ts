@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import type { DevStack } from '@atoll/devstack/stack.js';
 import { rankedPairs } from '@atoll/devstack/links.js';
 import { longestChain, replayBare, runsOf } from '@atoll/checkers/workload/document-plan.js';
@@ -55,8 +54,4 @@ export async function replayText({
     longestChain: chain,
     text: bare.text,
   };
-}
-
-export function digestOf(text: string): string {
-  return createHash('sha256').update(text, 'utf8').digest('hex').slice(0, 16);
 }

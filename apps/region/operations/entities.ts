@@ -126,7 +126,7 @@ export function assertType({ types }: ApiContext, type: string): void {
   throw new OperatingError('unknown_type', `There is no entity type '${type}'. The types are ${names}.`);
 }
 
-export function readOptions({ level, session, maxWaitMillis }: RequestContext): ReadOptions {
+function readOptions({ level, session, maxWaitMillis }: RequestContext): ReadOptions {
   const required = level.kind === 'eventual' ? undefined : session;
   return { level, maxWaitMillis, ...(required !== undefined && { session: required }) };
 }

@@ -36,7 +36,7 @@ export interface CallTicket {
   end(): void;
 }
 
-export interface AcceptedCall {
+interface AcceptedCall {
   readonly ticket: CallTicket;
   /** The largest message that the call may send. */
   readonly messageBytesMax: number;

@@ -45,7 +45,7 @@ export interface HeartbeatMessage {
 }
 
 /** `actor` is an index in the `actors` of the surrounding message, because each shard has a cursor of every actor. */
-export interface ShardMessage {
+interface ShardMessage {
   readonly shard: number;
   readonly lastSeq: number;
   readonly cursors: readonly { readonly actor: number; readonly stored: number; readonly applied: number }[];

@@ -6,7 +6,7 @@ import { protoRoot } from './proto-path.js';
 import { connectionWindowBytes, narrowWindowBytes } from './receive-windows.js';
 
 /** int64 becomes a number. The codecs reject values that are not safe integers. */
-export const peerLoaderOptions: Options = {
+const peerLoaderOptions: Options = {
   keepCase: false,
   longs: Number,
   defaults: true,

@@ -5,7 +5,7 @@ import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js
 /** The metadata key under which gRPC carries a serialized `google.rpc.Status`. */
 export const statusDetailsKey = 'grpc-status-details-bin';
 
-export const errorDomain = 'atoll';
+const errorDomain = 'atoll';
 
 export interface RichStatus {
   /** gRPC status number. */

@@ -1,5 +1,5 @@
 /** `audit` lines record actions of operators. They are written at every configured level. */
-export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'audit';
+type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'audit';
 
 export type Log = (level: LogLevel, message: string, details?: Readonly<Record<string, unknown>>) => void;
 

@@ -14,7 +14,7 @@ export interface Quantiles {
   readonly p999: number | null;
 }
 
-export interface LinkLabels extends Readonly<Record<string, string>> {
+interface LinkLabels extends Readonly<Record<string, string>> {
   readonly from: string;
   readonly to: string;
 }

@@ -18,7 +18,7 @@ export interface TypeViews {
   readonly kept: readonly KeptView[];
 }
 
-export interface KeptView {
+interface KeptView {
   readonly view: string;
   readonly reason: string;
   /** True if an open transaction has read the view: try again later. False if an object of a user depends on it. */

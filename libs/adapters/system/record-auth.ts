@@ -57,7 +57,7 @@ function ed25519(key: KeyObject): KeyObject {
  * The secret keys of each member region, including this one: at least 16 random bytes each. Every member has all of them. A
  * region has one key, or two while it is replaced: the first one signs, both are accepted.
  */
-export type PeerKeys = ReadonlyMap<string, readonly Uint8Array[]>;
+type PeerKeys = ReadonlyMap<string, readonly Uint8Array[]>;
 
 export interface TokenAuthConfig {
   /** The region of this process. */

@@ -1,5 +1,5 @@
 /** The operation did not finish in time. It may still have an effect. */
-export class TimeoutError extends Error {
+class TimeoutError extends Error {
   override readonly name = 'TimeoutError';
 }
 

@@ -31,7 +31,7 @@ export interface ConsistencyResult {
 }
 
 /** Rules that each level guarantees. */
-export const rulesOfLevel: Readonly<Record<Level, readonly Rule[]>> = {
+const rulesOfLevel: Readonly<Record<Level, readonly Rule[]>> = {
   eventual: ['phantom', 'atomic-changes', 'staleness', 'writes-follow-reads', 'converged', 'bounds'],
   session: ['phantom', 'atomic-changes', 'staleness', 'converged', 'bounds', ...sessionRules()],
   causal: ['phantom', 'atomic-changes', 'staleness', 'converged', 'bounds', ...sessionRules(), 'causal'],

@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { partsOf, type OperationLine, type Part } from '../history/history-line.js';
 import { stableText } from '../history/stable-json.js';
@@ -71,8 +70,4 @@ function modelOf(kinds: ReadonlySet<string>): FieldModel {
 /** Elements of a set that was read. */
 export function elementsOf(output: Json): readonly Json[] {
   return Array.isArray(output) ? (output as readonly Json[]) : [];
-}
-
-export function sameJson(a: Json, b: Json): boolean {
-  return a === b || isDeepStrictEqual(a, b);
 }

@@ -67,7 +67,7 @@ export function checkStaleness(operations: readonly OperationLine[]): readonly A
 }
 
 /** Milliseconds of `bounded;max=2000ms;else=fetch`. */
-export function boundOf(consistency: string): number | undefined {
+function boundOf(consistency: string): number | undefined {
   const found = /^bounded;max=(\d+)ms/.exec(consistency)?.[1];
   return found === undefined ? undefined : Number(found);
 }

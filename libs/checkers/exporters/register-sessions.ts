@@ -19,7 +19,7 @@ export interface RegisterStep {
   readonly value: number;
 }
 
-export interface RegisterTransaction {
+interface RegisterTransaction {
   readonly steps: readonly RegisterStep[];
   /** `false` for a failed write, whose value must not be read. */
   readonly committed: boolean;

@@ -64,7 +64,7 @@ export function hasSeen(seen: Seen, { copies }: HistoryCommand): boolean {
 }
 
 /** x is before y if the context of every event of y contains x. */
-export function isBefore(x: HistoryCommand, y: HistoryCommand): boolean {
+function isBefore(x: HistoryCommand, y: HistoryCommand): boolean {
   return y.copies.every(({ context }) => hasSeen(context, x));
 }
 

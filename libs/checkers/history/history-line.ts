@@ -69,7 +69,7 @@ export interface FinalLine {
   readonly seen: Readonly<Record<string, number>>;
 }
 
-export function isOperation(line: HistoryLine): line is OperationLine {
+function isOperation(line: HistoryLine): line is OperationLine {
   return !('fault' in line) && !('final' in line);
 }
 
@@ -77,7 +77,7 @@ function isFault(line: HistoryLine): line is FaultLine {
   return 'fault' in line;
 }
 
-export function isFinal(line: HistoryLine): line is FinalLine {
+function isFinal(line: HistoryLine): line is FinalLine {
   return 'final' in line;
 }
 

@@ -13,7 +13,7 @@ import {
 import { readHistoryLine } from './read-history-line.js';
 
 /** An operation as clients report it. `consistency` defaults to `eventual`, `acks` to `local`. */
-export type RecordedOperation = Omit<OperationLine, 'run' | 'consistency' | 'acks' | 'stalenessMillis'> &
+type RecordedOperation = Omit<OperationLine, 'run' | 'consistency' | 'acks' | 'stalenessMillis'> &
   Partial<Pick<OperationLine, 'consistency' | 'acks' | 'stalenessMillis'>>;
 
 /** Records what clients send and receive, in memory and optionally in a file. It never contacts the service. */

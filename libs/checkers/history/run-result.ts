@@ -55,7 +55,7 @@ export interface RunResult {
 }
 
 /** Further findings are only counted. */
-export const findingsMax = 50;
+const findingsMax = 50;
 
 /** Collects findings. Each command or field counts once per kind, even if several regions show it. */
 export class Findings {

@@ -9,7 +9,7 @@ export interface Transaction {
   readonly patches: readonly Patch[];
 }
 
-export interface Patch {
+interface Patch {
   readonly position: number;
   readonly deleted: number;
   readonly inserted: string;

@@ -3,7 +3,7 @@ import type { DocumentTrace, Transaction } from './document-file.js';
 import { InputError } from './input-file.js';
 
 /** yjs client ids of the two writers. With agent 0's id the smaller one, yjs gives the text that the trace records. */
-export const documentClientIds: readonly [number, number] = [101, 202];
+const documentClientIds: readonly [number, number] = [101, 202];
 
 export interface BareReplay {
   /** The yjs update of each transaction; `undefined` if it changed nothing. */

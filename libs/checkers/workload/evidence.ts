@@ -176,7 +176,7 @@ function chunksOf<T>(items: readonly T[], size: number): readonly (readonly T[])
 }
 
 /** Maps items with at most `width` calls in progress. Results are in the order of the items. */
-export async function mapConcurrently<T, R>(
+async function mapConcurrently<T, R>(
   items: readonly T[],
   width: number,
   work: (item: T) => Promise<R>,

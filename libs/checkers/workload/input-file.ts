@@ -10,7 +10,7 @@ export class InputError extends Error {
 }
 
 /** Protects small machines. Both data sets have a few MB when unpacked. */
-export const inputBytesMax = 256 * 1024 * 1024;
+const inputBytesMax = 256 * 1024 * 1024;
 
 const gunzipped = promisify(gunzip);
 

@@ -1,7 +1,7 @@
 import { cpus } from 'node:os';
 
 /** Processor time of all cores since the machine started, in milliseconds. */
-export interface ProcessorTimes {
+interface ProcessorTimes {
   readonly busyMillis: number;
   readonly totalMillis: number;
 }

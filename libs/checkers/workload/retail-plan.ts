@@ -64,7 +64,7 @@ export interface PlanSizes {
   readonly racedLines: number;
 }
 
-export const planSizesDefault: PlanSizes = { movingShare: 0.1, retriedLines: 70, racedLines: 60 };
+const planSizesDefault: PlanSizes = { movingShare: 0.1, retriedLines: 70, racedLines: 60 };
 
 /** Fewer lines test nothing; more would make this customer the slowest part of the replay. */
 const movingLinesMin = 4;

@@ -109,7 +109,7 @@ async function followCustomer(replay: RetailReplay, customer: MovingCustomer): P
   }
 }
 
-export function fieldOf(value: Json, field: string): Json {
+function fieldOf(value: Json, field: string): Json {
   return (value as JsonObject | null)?.[field] ?? null;
 }
 

@@ -42,7 +42,7 @@ export interface FieldRead {
 }
 
 /** A conditional write of a register. */
-export interface CompareAndSet {
+interface CompareAndSet {
   readonly entity: EntityRef;
   readonly field: string;
   readonly expected: Json;
@@ -81,13 +81,13 @@ export interface SequentialClient {
   ): Promise<OperationLine>;
 }
 
-export interface RecordedWrite {
+interface RecordedWrite {
   readonly line: OperationLine;
   readonly end: RetryOutcome;
   readonly mutationId: string;
 }
 
-export interface RecordedRead {
+interface RecordedRead {
   readonly line: OperationLine;
   /** `undefined` after an error. */
   readonly answer: EntityRead | undefined;

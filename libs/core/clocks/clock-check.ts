@@ -25,7 +25,7 @@ export interface OwnClocks {
   readonly monotonicMillis: number;
 }
 
-export interface ClockDisagreement {
+interface ClockDisagreement {
   readonly source: string;
   /** Smallest possible offset: how far this process is ahead of the source. Negative: behind it. */
   readonly aheadMillis: number;

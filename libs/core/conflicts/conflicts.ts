@@ -9,8 +9,6 @@ import { canonicalDotOf, copiesByDot, groupIntoCommands, type CopiesByDot } from
 import type { EntityState } from '../entity/entity-state.js';
 import type { EntityType } from '../entity/entity-type.js';
 
-export type { EntityTail } from './conflict-index.js';
-
 /**
  * Two conflicting events: concurrent ones whose changes of a field do not commute, or a multi-value write and
  * a value that its client had not read (PROTOCOL §4). `low` is the smaller dot by `compareDots`.

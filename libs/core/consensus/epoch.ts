@@ -19,7 +19,7 @@ const counterMax = Number.MAX_SAFE_INTEGER;
  * region that could use them all up would leave a shard without a leader for good. With this limit that takes 10^13
  * messages. After a long absence a region needs a few messages to catch up; each failed election uses one epoch.
  */
-export const epochStepMax = 1_000;
+const epochStepMax = 1_000;
 
 /**
  * The same for the first event of a leader, compared with the leader before it. An event is judged alike in all regions,

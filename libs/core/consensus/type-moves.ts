@@ -19,7 +19,7 @@ import { comparePositions, type Position } from './strong-log.js';
 export type Consistency = EntityType['consistency'];
 
 /** The record that ended a phase and started the next one. */
-export interface PhaseEnd {
+interface PhaseEnd {
   readonly kind: 'became-strong' | 'aborted' | 'became-eventual';
   /** Position of the record in the strong log. */
   readonly at: Position;
@@ -31,7 +31,7 @@ export interface PhaseEnd {
 }
 
 /** What the records say about one phase of a type in a shard. */
-export interface Phase {
+interface Phase {
   /** The leader has asked all regions to close the phase. */
   readonly isClosing: boolean;
   /** The seq of each actor's `closed` record. The actor writes no later event in the phase. */

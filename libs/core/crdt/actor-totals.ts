@@ -5,7 +5,7 @@ import { needsRebuild, type NeedsRebuild } from './policy.js';
 import { storedArray, storedNumber, storedObject } from './state-codec.js';
 
 /** The combined contributions of one actor, and the seqs of the first and the last one. */
-export interface ActorTotal<Total> {
+interface ActorTotal<Total> {
   readonly total: Total;
   readonly first: number;
   readonly last: number;

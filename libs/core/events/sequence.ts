@@ -10,7 +10,7 @@ export interface StoredCursor {
   readonly hash: string;
 }
 
-export interface SeqRange {
+interface SeqRange {
   readonly from: number;
   readonly to: number;
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 
 /** Keys of one region, as base64. */
-export interface KeysOfRegion {
+interface KeysOfRegion {
   /** The secret that all regions share: 32 bytes. */
   readonly peer: string;
   /** Ed25519 key pair in DER. */

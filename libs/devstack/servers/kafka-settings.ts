@@ -1,7 +1,7 @@
 import type { RegionPorts } from '../ports.js';
 
 /** The largest record batch that a broker accepts. */
-export const messageBytesMax = 4 * 1024 * 1024;
+const messageBytesMax = 4 * 1024 * 1024;
 
 /** A port of a broker, and the port that it advertises to clients there. */
 interface Listener {

@@ -162,7 +162,7 @@ export interface Peers extends ConsensusPeers {
 }
 
 /** Messages of the consensus protocol of strong shards. Payloads are encoded by `protocol/messages.ts`. */
-export interface ConsensusPeers {
+interface ConsensusPeers {
   /**
    * Sends a request to the processes of a region, one after the other until one responds.
    *

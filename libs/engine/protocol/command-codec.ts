@@ -43,7 +43,7 @@ import type { PreparedCommand } from '../shard/prepared-command.js';
  */
 
 export const actor = text(actorLengthMax, 1);
-export const dot = object({ actor, seq: count() });
+const dot = object({ actor, seq: count() });
 
 export const epoch = custom('an epoch', {
   write: formatEpoch,

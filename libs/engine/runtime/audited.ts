@@ -20,7 +20,7 @@ export interface AuditCaller {
 }
 
 /** `requested` is written before the action starts. After `unknown` the action may still take effect. */
-export type AuditOutcome = 'requested' | 'done' | 'rejected' | 'unknown';
+type AuditOutcome = 'requested' | 'done' | 'rejected' | 'unknown';
 
 export interface AuditLine extends OperatorAction, AuditCaller {
   readonly outcome: AuditOutcome;

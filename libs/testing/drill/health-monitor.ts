@@ -4,7 +4,7 @@ import { readHealth } from '@atoll/client/admin';
 import type { LagSample } from './measure.js';
 
 /** A problem that a region began to report, or that it does not respond. */
-export interface Detection {
+interface Detection {
   readonly atMillis: number;
   readonly problem: string;
 }

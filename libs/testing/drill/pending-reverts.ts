@@ -21,7 +21,7 @@ interface Pending {
 }
 
 /** A command that ends a fault has failed. The fault may still exist. */
-export class RevertFailed extends Error {
+class RevertFailed extends Error {
   override readonly name = 'RevertFailed';
 }
 

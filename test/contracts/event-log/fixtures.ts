@@ -56,7 +56,7 @@ export function storedEvent(
   return { event, bytes, hash: hashOf(bytes) };
 }
 
-export function hashOf(bytes: Uint8Array | string): string {
+function hashOf(bytes: Uint8Array | string): string {
   return createHash('sha256').update(bytes).digest('hex');
 }
 

@@ -168,7 +168,7 @@ export function planRestore(world: SimWorld, random: SeededRandom, spanMillis: n
   });
 }
 
-export const faultKinds: readonly string[] = Object.keys(faults);
+const faultKinds: readonly string[] = Object.keys(faults);
 
 /** Duration of a fault. The range covers values below and above leases, request timeouts and client timeouts. */
 const faultMillis = { low: 150, high: 2_500 };

@@ -34,7 +34,7 @@ export interface OperationOptions {
 }
 
 /** Errors of all operations. */
-export const commonErrors: readonly ErrorCode[] = [
+const commonErrors: readonly ErrorCode[] = [
   'invalid_request',
   'invalid_session',
   'session_lost_writes',

@@ -31,7 +31,7 @@ export type MapChange<Inner> =
   | { readonly kind: 'remove'; readonly key: string };
 
 /** The state of one key. */
-export interface Entry<Inner> {
+interface Entry<Inner> {
   /**
    * The last change of each actor that added something at the key, without removed ones. The key is in the map while this is
    * not empty.

@@ -40,7 +40,7 @@ export function removeWinsSet(schema?: ValueSchema): MergePolicy<ObservedRemoveS
 }
 
 /** A JSON scalar other than `null`. `1` and `"1"` are different elements. */
-export type Element = string | number | boolean;
+type Element = string | number | boolean;
 
 export interface SetChange {
   readonly op: SetOperation;

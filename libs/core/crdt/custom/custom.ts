@@ -17,13 +17,13 @@ import { storedArray } from '../state-codec.js';
 import { invalidValue, isStorable, unknownOperation } from '../validation.js';
 
 /** Where a change comes from. Every region passes the same values to `apply`. */
-export interface CustomStamp {
+interface CustomStamp {
   readonly dot: Dot;
   readonly time: HybridTimestamp;
 }
 
 /** Rejects an operation with a message. */
-export interface CustomRefusal {
+interface CustomRefusal {
   readonly refuse: string;
   /** JSON pointer into the operation. */
   readonly path?: string;

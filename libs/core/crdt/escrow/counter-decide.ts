@@ -43,7 +43,7 @@ interface Context extends CounterState {
 }
 
 /** The longest reservation: 30 days. */
-export const reservationMillisMax = 30 * 24 * 3_600_000;
+const reservationMillisMax = 30 * 24 * 3_600_000;
 
 const clientOperations = ['increment', 'spend', 'transfer', 'reserve', 'confirm', 'cancel'];
 

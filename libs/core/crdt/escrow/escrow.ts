@@ -30,7 +30,7 @@ export interface CounterBounds {
  * What the events of one actor, and transfers to it, have added and taken, without the initial escrow of the counter. Escrow
  * belongs to a region: a database that replaces another one uses the escrow of its predecessors. So one account can be below 0.
  */
-export interface Account {
+interface Account {
   readonly spend: ExactSum;
   readonly increment: ExactSum;
 }
