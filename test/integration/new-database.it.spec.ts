@@ -1,50 +1,140 @@
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { createRegionClient, type RegionClient } from '@atoll/client';
-import { joinRegion, readTopology } from '@atoll/client/admin';
-import type {} from './global-setup.js';
+import { expect, inject, it, type TestContext } from 'vitest';
+import { newMutationId, type RequestRefused } from '@atoll/client';
+import { joinRegion, readTopology, removeRegion } from '@atoll/client/admin';
+import type { StackDescriptor } from '@atoll/devstack/stack.js';
 import { compiledModule } from '../paths.js';
-import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { openFaultHarness } from './faults/fault-harness.js';
+import { startSideStack, systems } from './side-stack.js';
 import { until } from './until.js';
 
-let suite: FaultHarness;
-
-beforeAll(async () => {
-  suite = await openFaultHarness(inject('devStack'), {
-    regions: ['us', 'eu'],
-    declaration: compiledModule('api/declaration.js'),
-  });
-});
-afterAll(() => suite?.close());
-
+const patient = { millisMax: 60_000 };
+const millisMax = 300_000;
 const cart = { type: 'cart', id: '1' };
-const at = (region: string): RegionClient => createRegionClient({ region, url: suite.url(region) });
-const addView = (region: string, mutationId: string) =>
-  at(region).change(cart, { operations: [{ field: 'views', op: 'increment', by: 1 }] }, { mutationId });
-const views = async (region: string): Promise<unknown> => (await at(region).read(cart)).value?.['views'];
 
-async function health(region: string): Promise<{ status: number; code?: string; detail?: string }> {
-  const response = await fetch(new URL('/readyz', suite.url(region)));
-  return { status: response.status, ...((await response.json()) as object) };
+/** Starts regions until the end of the test, and returns them with the steps of both tests. */
+async function startRegions(context: TestContext, stack: StackDescriptor, regions: readonly string[]) {
+  const suite = await openFaultHarness(stack, { regions, declaration: compiledModule('api/declaration.js') });
+  context.onTestFinished(() => suite.close());
+  const at = (region: string) => suite.client(region);
+  const addView = (region: string) =>
+    at(region).change(
+      cart,
+      { operations: [{ field: 'views', op: 'increment', by: 1 }] },
+      { mutationId: newMutationId(region) },
+    );
+  const views = async (region: string): Promise<unknown> => (await at(region).read(cart)).value?.['views'];
+  const health = async (region: string) =>
+    (await (await fetch(new URL('/readyz', suite.url(region)))).json()) as {
+      readonly code?: string;
+      readonly detail?: string;
+    };
+  const hasStopped = (region: string): Promise<void> =>
+    until(async () => (await health(region)).code === 'database_replaced', patient);
+  const loseDatabase = async (region: string): Promise<void> => {
+    await suite.replaceDatabase(region);
+    await suite.restart(region);
+    await hasStopped(region);
+  };
+  return { suite, at, addView, views, health, hasStopped, loseDatabase };
 }
 
-it('a region with an empty database stops, and after one command has its data again (INV-8)', async () => {
-  await addView('us', 'first');
-  await until(async () => (await views('eu')) === 1);
+it.concurrent(
+  'a region with an empty database stops, and after one command has its data again (INV-8)',
+  async (context) => {
+    const [ca, uk] = systems[1];
+    const stack = await startSideStack(context, [ca, uk]);
+    const { suite, at, addView, views, health, loseDatabase } = await startRegions(context, stack, [ca, uk]);
+    await addView(ca);
+    await until(async () => (await views(uk)) === 1);
 
-  await suite.replaceDatabase('us');
-  await suite.restart('us');
-  await until(async () => (await health('us')).code === 'database_replaced');
-  await expect(views('us')).rejects.toMatchObject({ code: 'database_replaced' });
-  expect((await health('us')).detail).toContain('atoll region join us');
-  expect((await readTopology(at('us'))).problem).toContain('atoll region join us');
-  expect(await views('eu')).toBe(1);
+    await loseDatabase(ca);
+    await expect(views(ca)).rejects.toMatchObject({ code: 'database_replaced' });
+    expect((await health(ca)).detail).toContain(`atoll region join ${ca}`);
+    expect((await readTopology(at(ca))).problem).toContain(`atoll region join ${ca}`);
+    expect(await views(uk)).toBe(1);
 
-  const plan = await joinRegion(at('us'), { dryRun: true });
-  expect(plan).toMatchObject({ state: 'stopped', applied: false, missingEvents: 1, eventsOnlyHere: 0 });
-  expect(await joinRegion(at('us'), { dryRun: false })).toMatchObject({ applied: true });
-  expect(await joinRegion(at('us'), { dryRun: false })).toMatchObject({ applied: false });
-  await suite.ready('us');
-  expect(await views('us')).toBe(1);
-  await addView('us', 'second');
-  await until(async () => (await views('eu')) === 2);
-});
+    const plan = await joinRegion(at(ca), { dryRun: true });
+    expect(plan).toMatchObject({ state: 'stopped', applied: false, missingEvents: 1, eventsOnlyHere: 0 });
+    expect(await joinRegion(at(ca), { dryRun: false })).toMatchObject({ applied: true });
+    expect(await joinRegion(at(ca), { dryRun: false })).toMatchObject({ applied: false });
+    await suite.ready(ca);
+    expect(await views(ca)).toBe(1);
+    await addView(ca);
+    await until(async () => (await views(uk)) === 2);
+  },
+  millisMax,
+);
+
+it.concurrent(
+  'the other regions continue without a destroyed one, also when one of them loses its database',
+  async (context) => {
+    const regions = ['us', 'eu', 'ap'];
+    const { suite, at, addView, views, hasStopped, loseDatabase } = await startRegions(
+      context,
+      inject('devStack'),
+      regions,
+    );
+    const join = async (region: string): Promise<void> => {
+      await joinRegion(at(region), { dryRun: false });
+      await suite.ready(region);
+    };
+    const hasRemoved = (from: string, state: 'removing' | 'removed'): Promise<void> =>
+      until(async () => {
+        const removal = await removeRegion(at(from), { region: 'eu', dryRun: false }).catch(() => undefined);
+        return removal?.state === state;
+      }, patient);
+
+    for (const region of regions) await addView(region);
+    for (const region of regions) await until(async () => (await views(region)) === 3, patient);
+    await expect(removeRegion(at('us'), { region: 'eu', dryRun: false })).rejects.toMatchObject({
+      code: 'precondition_failed',
+    });
+
+    // The last write of eu reaches no other region.
+    const links = ['us', 'ap'].flatMap((other) => [
+      suite.stack.link('eu', other),
+      suite.stack.link(other, 'eu'),
+    ]);
+    await Promise.all(links.map((link) => link.cut('both', { mode: 'reset' })));
+    const { session } = await addView('eu');
+    await suite.shutDown('eu');
+    await Promise.all(links.map((link) => link.heal()));
+
+    await loseDatabase('us');
+    const plan = at('us').post('/v1/admin/region/join', { dryRun: true });
+    await expect(plan).rejects.toThrow(/atoll region remove eu/);
+    await hasRemoved('ap', 'removing');
+    await join('us');
+    for (const region of ['us', 'ap']) await hasRemoved(region, 'removed');
+    await loseDatabase('us');
+    await join('us');
+    expect(await views('us')).toBe(3);
+
+    for (const region of ['us', 'ap']) await hasRemoved(region, 'removed');
+    // A client that had seen the write learns once that it is lost.
+    for (const region of ['us', 'ap']) {
+      const refused = await at(region)
+        .read(cart, { session })
+        .catch((error: unknown) => error as RequestRefused);
+      expect(refused).toMatchObject({ code: 'session_lost_writes' });
+      const next = (refused as RequestRefused).problem.session;
+      expect((await at(region).read(cart, { session: next! })).value?.['views']).toBe(3);
+    }
+
+    // eu returns. Its last write is lost, and its old database cannot be used, because it has that write.
+    await suite.restart('eu');
+    await hasStopped('eu');
+    await expect(joinRegion(at('eu'), { dryRun: false })).rejects.toThrow(/no other region had/);
+    await loseDatabase('eu');
+    await join('eu');
+    for (const region of regions) await addView(region);
+    for (const region of regions) await until(async () => (await views(region)) === 6, patient);
+
+    // eu is closed for good, and the settings do not name it any more.
+    await suite.takeOut('eu');
+    await loseDatabase('us');
+    await join('us');
+    expect(await views('us')).toBe(6);
+  },
+  millisMax,
+);

@@ -1,18 +1,15 @@
-import { afterAll, afterEach, beforeAll, expect, inject, it } from 'vitest';
-import { createRegionClient, newMutationId, RequestRefused, type RegionClient } from '@atoll/client';
-import { startStack, type OwnedDevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
+import { expect, it, type TestContext } from 'vitest';
+import { newMutationId, RequestRefused } from '@atoll/client';
 import { Load } from '../histories/load.js';
-import { isFullSize, sized } from '../scenario-size.js';
-import type {} from './global-setup.js';
-import { addNoteClients, expectConsistentNotes, metricOf } from './note-clients.js';
-import { execute } from './own-database.js';
-import { until } from './until.js';
 import { compiledModule } from '../paths.js';
+import { sized } from '../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { addNoteClients, expectConsistentNotes } from './note-clients.js';
+import { execute } from './own-database.js';
+import { startSideStack, systems } from './side-stack.js';
+import { until } from './until.js';
 
 const declaration = compiledModule('histories/declaration.js');
-const three = ['us', 'eu', 'ap'];
-const fourth = 'sa';
 const millisMax = 300_000;
 /** The most that one request writes. */
 const pageSize = 500;
@@ -23,67 +20,54 @@ const pages = Array.from({ length: sized({ short: 2, full: 20 }) }, (_, page) =>
   Array.from({ length: pageSize }, (_, index) => `${page * pageSize + index}`),
 );
 
-let ownStack: OwnedDevStack | undefined;
-let stack: StackDescriptor;
-let suite: FaultHarness;
-let load: Load;
+interface System {
+  readonly harness: FaultHarness;
+  readonly load: Load;
+}
 
-// The shared stack has three regions. The full size uses their servers, and starts those of a fourth.
-beforeAll(async () => {
-  const shared = inject('devStack');
-  const external = Object.fromEntries(shared.regions.map((servers) => [servers.region, servers]));
-  if (isFullSize)
-    ownStack = await startStack({ regions: [...three, fourth], portBase: 0, latency: 'none', external });
-  stack = ownStack?.descriptor ?? shared;
-}, millisMax);
-afterEach(async () => {
-  await load?.stop();
-  await suite?.close();
-}, millisMax);
-afterAll(() => ownStack?.stop());
-
-const clientOf = (region: string): RegionClient => createRegionClient({ region, url: suite.url(region) });
+interface Plan {
+  /** All regions that the system ever has. */
+  readonly regions: readonly string[];
+  /** Those that the settings name at first. */
+  readonly members: readonly string[];
+  readonly later: readonly string[];
+}
 
 /** Starts a new system, creates entities in all of its regions, and starts their clients. */
-async function startUnderLoad(regions: readonly string[], members = regions): Promise<void> {
-  const all = stack.regions.map(({ region }) => region);
-  suite = await openFaultHarness(stack, {
-    regions: all,
-    members,
-    later: all.filter((region) => !regions.includes(region)),
-    declaration,
-  });
+async function startUnderLoad(context: TestContext, plan: Plan): Promise<System> {
+  const stack = await startSideStack(context, plan.regions);
+  const harness = await openFaultHarness(stack, { ...plan, declaration });
+  context.onTestFinished(() => harness.close());
+  const clients = harness.clients.filter(({ region }) => !plan.later.includes(region));
   const operations = [{ field: 'count', op: 'increment', by: 1 }];
   for (const [index, ids] of pages.entries()) {
-    const region = regions[index % regions.length]!;
-    const changes = ids.map((id) => ({ type: 'tally', id, operations, mutationId: newMutationId(region) }));
-    await clientOf(region).batch(changes, { acks: '1' });
+    const client = clients[index % clients.length]!;
+    const changes = ids.map((id) => ({
+      type: 'tally',
+      id,
+      operations,
+      mutationId: newMutationId(client.region),
+    }));
+    await client.batch(changes, { acks: '1' });
   }
-  load = await Load.open('load');
-  for (const region of regions) addNoteClients(load, clientOf(region));
+  const load = await Load.open('load');
+  context.onTestFinished(() => load.stop());
+  for (const client of clients) addNoteClients(load, client);
   await load.untilAllSucceed();
+  return { harness, load };
 }
 
-/** Starts a further region. If the settings of the others do not name it yet, they are restarted, one after another. */
-async function add(region: string, copyOf?: string): Promise<void> {
-  if (copyOf !== undefined) await suite.replaceDatabase(region, copyOf);
-  const members = suite.regions.slice(0, suite.regions.indexOf(region) + 1);
-  for (const other of members.slice(0, -1)) {
-    if (suite.environmentOf(other)['ATOLL_PEERS']?.includes(`${region}=`)) continue;
-    await suite.restart(other, { members });
-    await suite.ready(other);
+/** Restarts the regions one after another, with settings that also name the last region of the harness. */
+async function nameLastRegion({ harness }: System): Promise<void> {
+  for (const region of harness.regions.slice(0, -1)) {
+    await harness.restart(region, { members: harness.regions });
+    await harness.ready(region);
   }
-  if (copyOf === undefined) return suite.restart(region, { members });
-  // A region refuses a copy whose leases have not expired.
-  const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
-  await until(async () => (await execute(suite.databaseUrl(region), leases)).length === 0);
-  await suite.restart(region, { members, environment: { ATOLL_COPY_OF: copyOf } });
 }
 
-/** Adds a region, and reads the existing entities in it from its first moment: it refuses until it has all of them. */
-async function join(region: string, copyOf?: string): Promise<void> {
-  await add(region, copyOf);
-  const client = clientOf(region);
+/** Reads the existing entities in a new region from its first moment: it refuses until it has all of them. Then it gets clients. */
+async function expectJoins({ harness, load }: System, region: string): Promise<void> {
+  const client = harness.client(region);
   let refused = 0;
   const untilAnswered = async <T>(read: () => Promise<T>): Promise<T> => {
     for (;;) {
@@ -110,35 +94,52 @@ async function join(region: string, copyOf?: string): Promise<void> {
   await load.untilAllSucceed();
 }
 
-it(
+it.concurrent(
   'a new system serves while one of three regions was never started, and further regions join under load',
-  async () => {
-    await startUnderLoad(['us', 'eu'], three);
-    await join('ap');
-    if (isFullSize) await join(fourth);
-    await expectConsistentNotes(load);
+  async (context) => {
+    const [regions] = systems;
+    const [, , third, fourth] = regions;
+    const system = await startUnderLoad(context, {
+      regions,
+      members: regions.slice(0, 3),
+      later: [third, fourth],
+    });
+    await system.harness.restart(third);
+    await expectJoins(system, third);
+    await nameLastRegion(system);
+    await system.harness.restart(fourth, { members: regions });
+    await expectJoins(system, fourth);
+    await expectConsistentNotes(system.load);
   },
   millisMax,
 );
 
-it(
-  'a region that starts with a copy of the database of us fetches only what the copy lacks',
-  async () => {
-    const [regions, added] = sized({ short: [['us', 'eu'], 'ap'] as const, full: [three, fourth] as const });
-    await startUnderLoad(regions);
+it.concurrent(
+  'a region that starts with a copy of the database of another one fetches only what the copy lacks',
+  async (context) => {
+    const regions = systems[1].slice(0, sized({ short: 3, full: 4 }));
+    const [members, copyOf, added] = [regions.slice(0, -1), regions[0]!, regions.at(-1)!];
+    const system = await startUnderLoad(context, { regions, members, later: [added] });
+    const { harness, load } = system;
     const begun = new Date().toISOString();
-    await join(added, 'us');
+    await harness.replaceDatabase(added, copyOf);
+    await nameLastRegion(system);
+    // A region refuses a copy whose leases have not expired.
+    const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
+    await until(async () => (await execute(harness.databaseUrl(added), leases)).length === 0);
+    await harness.restart(added, { members: regions, environment: { ATOLL_COPY_OF: copyOf } });
+    await expectJoins(system, added);
 
     const [{ copied, lacked }] = (await execute(
-      suite.databaseUrl(added),
+      harness.databaseUrl(added),
       `select count(*) filter (where stored_at < '${begun}')::int as copied,
          count(*) filter (where stored_at >= '${begun}')::int as lacked from atoll.event`,
     )) as [{ readonly copied: number; readonly lacked: number }];
-    const fetched = await metricOf(clientOf(added), 'events_fetched_total');
+    const fetched = await harness.counter(added, 'events_fetched_total');
     expect(copied).toBeGreaterThanOrEqual(pages.length * pageSize);
     expect(lacked).toBeGreaterThan(0);
     // Each other region may send an event that is missing.
-    expect(fetched).toBeLessThanOrEqual(lacked * regions.length);
+    expect(fetched).toBeLessThanOrEqual(lacked * members.length);
     expect(fetched).toBeLessThan(copied);
     await expectConsistentNotes(load);
   },

@@ -54,7 +54,7 @@ export async function expectConsistentNotes(load: Load): Promise<void> {
 }
 
 /** The sum of a counter since the process has started. */
-export async function metricOf(region: RegionClient, name: string): Promise<number> {
+async function metricOf(region: RegionClient, name: string): Promise<number> {
   return sumOf(await region.text('/metrics'), `atoll_${name}`);
 }
 

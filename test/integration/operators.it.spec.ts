@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, inject, it, vi, type TestContext } from 'vitest';
 import { parse } from 'yaml';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { createRegionClient, type RegionClient } from '@atoll/client';
@@ -62,13 +62,14 @@ const { groups } = parse(readText('deploy/prometheus/atoll.rules.yml')) as Rules
 const rules = groups.flatMap((group) => group.rules);
 const { panels } = JSON.parse(readText('deploy/grafana/dashboards/atoll.json')) as Dashboard;
 
-describe('a Prometheus server that scrapes the regions', () => {
-  let prometheus: Prometheus;
-  beforeEach(async (context) => {
+describe.concurrent('a Prometheus server that scrapes the regions', () => {
+  let starting: Promise<Prometheus> | undefined;
+  afterAll(async () => (await starting)?.stop());
+
+  async function sharedPrometheus(context: TestContext): Promise<Prometheus> {
     const program = await requiredProgram(context, 'prometheus');
-    prometheus ??= await Prometheus.start(program, urls, metricsToken);
-  });
-  afterAll(() => prometheus?.stop());
+    return (starting ??= Prometheus.start(program, urls, metricsToken));
+  }
 
   /** Requests of every kind that the dashboard shows: conflicts, escrow of other regions, strong and failed ones. */
   async function sendRequests(turn: number): Promise<void> {
@@ -90,7 +91,8 @@ describe('a Prometheus server that scrapes the regions', () => {
     ]);
   }
 
-  it('has series for each query of the dashboard, or the panel says why it is empty', async () => {
+  it('has series for each query of the dashboard, or the panel says why it is empty', async (context) => {
+    const prometheus = await sharedPrometheus(context);
     const queries = panels.flatMap(({ title, targets }) =>
       targets.map(({ expr }) => ({ name: title, query: expr.replaceAll('$__rate_interval', '1m') })),
     );
@@ -115,7 +117,8 @@ describe('a Prometheus server that scrapes the regions', () => {
       if (healthy.includes(title)) expect(description).toMatch(/\bEmpty (while|until) /);
   });
 
-  it('evaluates each alert rule', async () => {
+  it('evaluates each alert rule', async (context) => {
+    const prometheus = await sharedPrometheus(context);
     interface Evaluated {
       readonly groups: readonly {
         readonly rules: readonly {
@@ -133,7 +136,7 @@ describe('a Prometheus server that scrapes the regions', () => {
   });
 });
 
-describe('the alert rules', () => {
+describe.concurrent('the alert rules', () => {
   const labels = 'instance="eu-1",job="eu"';
   const link = `${labels},from="us"`;
   const series = (isHealthy: boolean): Readonly<Record<string, string>> => {
@@ -189,7 +192,7 @@ export default drillDeployed('deployed', {
   token: process.env.ATOLL_TOKEN,
   perSecond: 5,
   stepSeconds: 1,
-  load: (atoll) => atoll.session().product.change('1', { field: 'sold', op: 'increment', by: 1 }),
+  load: (atoll) => atoll.session().product.change(process.env.PRODUCT, { field: 'sold', op: 'increment', by: 1 }),
   steps: {
     'a fault': { run: 'echo fault >> log', revert: 'echo end >> log' },
     'a pause': process.env.ENDLESS === 'command'
@@ -200,39 +203,47 @@ export default drillDeployed('deployed', {
 });
 `;
 
-describe('a drill on deployed regions', () => {
-  let directory: string;
-  beforeAll(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'atoll-drill-'));
+describe.concurrent('a drill on deployed regions', () => {
+  /** Each test has a directory and a product of its own. */
+  async function writeDrill({ onTestFinished }: TestContext): Promise<string> {
+    const directory = await mkdtemp(join(tmpdir(), 'atoll-drill-'));
+    onTestFinished(() => rm(directory, { recursive: true }));
     await writeFile(join(directory, 'drill.mjs'), deployedDrill);
-  });
-  afterAll(() => rm(directory, { recursive: true }));
+    return directory;
+  }
 
-  const start = (more: Readonly<Record<string, string>> = {}) =>
+  const start = (directory: string, more: Readonly<Record<string, string>> = {}) =>
     spawn(process.execPath, [join(repositoryRoot, 'bin', 'atoll.js'), 'drill', 'run', 'drill.mjs'], {
       cwd: directory,
-      env: { PATH: process.env.PATH, ATOLL_TOKEN: adminToken, REGIONS: JSON.stringify(urls), ...more },
+      env: {
+        PATH: process.env.PATH,
+        ATOLL_TOKEN: adminToken,
+        REGIONS: JSON.stringify(urls),
+        PRODUCT: basename(directory),
+        ...more,
+      },
       stdio: ['ignore', 'pipe', 'inherit'],
     });
 
   /** Starts the drill without an end, and waits until its fault exists. */
-  async function startEndless(step = 'function'): Promise<ReturnType<typeof start>> {
-    const drill = start({ ENDLESS: step });
+  async function startEndless(directory: string, step = 'function'): Promise<ReturnType<typeof start>> {
+    const drill = start(directory, { ENDLESS: step });
     for await (const line of createInterface({ input: drill.stdout })) if (line.endsWith('a pause')) break;
     return drill;
   }
 
-  it.each(['function', 'command'])('ends its fault when it is interrupted in a %s', async (step) => {
-    const interrupted = await startEndless(step);
+  it.for(['function', 'command'])('ends its fault when it is interrupted in a %s', async (step, context) => {
+    const directory = await writeDrill(context);
+    const interrupted = await startEndless(directory, step);
     interrupted.kill('SIGINT');
     expect(await once(interrupted, 'exit')).toEqual([130, null]);
     expect(await readFile(join(directory, 'log'), 'utf8')).toBe('fault\nend\n');
-    await rm(join(directory, 'log'));
   });
 
-  it('ends its fault first when it starts again after it was killed', async () => {
-    (await startEndless()).kill('SIGKILL');
-    const again = start();
+  it('ends its fault first when it starts again after it was killed', async (context) => {
+    const directory = await writeDrill(context);
+    (await startEndless(directory)).kill('SIGKILL');
+    const again = start(directory);
     let output = '';
     again.stdout.setEncoding('utf8').on('data', (text: string) => (output += text));
     expect(await once(again, 'close'), output).toEqual([0, null]);

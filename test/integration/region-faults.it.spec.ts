@@ -1,32 +1,31 @@
 import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { createRegionClient, type RegionClient } from '@atoll/client';
+import { awaitConvergence, type RegionClient } from '@atoll/client';
 import { handOver, readTopology, revokeEscrow } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import type {} from './global-setup.js';
+import { clusterOf } from './faults/topic-tools.js';
 import { execute } from './own-database.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
+const regions = ['us', 'eu', 'ap'];
 const patient = { timeout: 60_000 };
 let suite: FaultHarness;
-const clients: RegionClient[] = [];
 
+// us has the default Kafka driver.
 beforeAll(async () => {
   suite = await openFaultHarness(inject('devStack'), {
-    regions: ['us', 'eu', 'ap'],
+    regions,
+    later: regions,
     declaration: tourDeclaration,
   });
+  const environment = { ATOLL_KAFKA_DRIVER: 'kafkajs' };
+  await Promise.all(regions.map((region) => suite.restart(region, region === 'us' ? {} : { environment })));
+  await Promise.all(regions.map((region) => suite.ready(region)));
 });
-afterAll(async () => {
-  for (const client of clients) client.close();
-  await suite?.close();
-});
+afterAll(() => suite?.close());
 
-function at(region: string): RegionClient {
-  const client = createRegionClient({ region, url: suite.url(region) });
-  clients.push(client);
-  return client;
-}
+const at = (region: string): RegionClient => suite.client(region);
 
 let changes = 0;
 const change = (region: string, type: string, operation: FieldOperation, maxWaitMillis = 5_000) =>
@@ -35,6 +34,59 @@ const change = (region: string, type: string, operation: FieldOperation, maxWait
     { operations: [operation] },
     { mutationId: `faults-${(changes += 1)}`, maxWaitMillis },
   );
+
+/** Asks the broker: only kafkajs reads as a member of a consumer group. */
+async function readsWithKafkajs(region: string): Promise<boolean> {
+  const admin = clusterOf(suite, region).admin();
+  await admin.connect();
+  try {
+    const ids = (await admin.listGroups()).groups.map(({ groupId }) => groupId);
+    const members = (await admin.describeGroups(ids)).groups.flatMap((group) => group.members);
+    return members.some(({ clientId }) => clientId.startsWith(`${region}-${suite.service(region).pid}-`));
+  } finally {
+    await admin.disconnect();
+  }
+}
+
+it('two regions on kafkajs and one on the default driver lose no write through a cut and a kill', async () => {
+  let sold = 0;
+  const sellIn = async (...sellers: readonly string[]): Promise<void> => {
+    await Promise.all(
+      sellers.map((region) => change(region, 'product', { field: 'sold', op: 'increment', by: 1 })),
+    );
+    sold += sellers.length;
+  };
+  const expectConverged = async (): Promise<void> => {
+    expect(await awaitConvergence(suite.clients, patient.timeout)).toEqual([]);
+    for (const client of suite.clients)
+      expect((await client.read({ type: 'product', id: 'faults' })).value, client.region).toMatchObject({
+        sold,
+      });
+  };
+  const fetched = (): Promise<readonly number[]> =>
+    Promise.all(regions.map((region) => suite.counter(region, 'events_fetched_total')));
+  /** Regions also converge without Kafka, because they fetch from each other what they lack. */
+  const expectKafkaCarriesAll = (): Promise<void> =>
+    vi.waitFor(async () => {
+      const before = await fetched();
+      await sellIn(...regions);
+      await expectConverged();
+      expect(await fetched(), 'events that did not come by Kafka').toEqual(before);
+    }, patient);
+
+  await expectKafkaCarriesAll();
+  await suite.cut('eu');
+  await sellIn(...regions);
+  await suite.kill('eu');
+  await sellIn('us', 'ap');
+  await suite.start('eu');
+  await sellIn(...regions);
+  expect((await at('eu').read({ type: 'product', id: 'faults' })).value).toMatchObject({ sold: sold - 6 });
+  await suite.heal();
+  await expectConverged();
+  await expectKafkaCarriesAll();
+  await expect.poll(() => Promise.all(regions.map(readsWithKafkajs))).toEqual([false, true, true]);
+});
 
 it('is not ready while its database stores nothing, and names the error of Postgres', async () => {
   await change('ap', 'cart', { field: 'coupon', op: 'set', value: 'before' });

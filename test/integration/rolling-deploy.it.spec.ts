@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { createRegionClient, newMutationId, type RegionClient } from '@atoll/client';
+import { newMutationId } from '@atoll/client';
 import type {} from './global-setup.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
@@ -29,21 +29,9 @@ async function deploy(region: Region, name: string): Promise<void> {
   await suite.ready(region);
 }
 
-function clientOf(region: Region): RegionClient {
-  return createRegionClient({ region, url: suite.url(region) });
-}
-
-async function write(region: Region, id: string, ...operations: FieldOperation[]): Promise<unknown> {
-  const client = clientOf(region);
-  try {
-    return await client.change(
-      { type: 'order', id },
-      { operations },
-      { mutationId: newMutationId(region), maxWaitMillis: 10_000 },
-    );
-  } finally {
-    client.close();
-  }
+function write(region: Region, id: string, ...operations: FieldOperation[]): Promise<unknown> {
+  const options = { mutationId: newMutationId(region), maxWaitMillis: 10_000 };
+  return suite.client(region).change({ type: 'order', id }, { operations }, options);
 }
 
 async function read(region: Region, id: string, type = 'order'): Promise<unknown> {
@@ -75,7 +63,7 @@ class Writers {
       const mutationId = newMutationId(home);
       const operations = [{ field: 'writes', op: 'increment', by: 1 }];
       for (let attempt = 0; ; attempt += 1) {
-        const client = clientOf(order[attempt % order.length] ?? home);
+        const client = suite.client(order[attempt % order.length] ?? home);
         try {
           await client.change(
             { type: 'order', id: home },
@@ -86,11 +74,9 @@ class Writers {
           break;
         } catch {
           await pause(50);
-        } finally {
-          client.close();
         }
       }
-      await pause(20);
+      await pause(100);
     }
   }
 }
@@ -121,13 +107,13 @@ describe('while clients write in every region', () => {
       op: 'add',
       element: 'gift',
     });
-    const client = clientOf('us');
-    await client.change(
-      { type: 'parcel', id: '1' },
-      { operations: [{ field: 'weight', op: 'increment', by: 3 }] },
-      { mutationId: newMutationId('us') },
-    );
-    client.close();
+    await suite
+      .client('us')
+      .change(
+        { type: 'parcel', id: '1' },
+        { operations: [{ field: 'weight', op: 'increment', by: 3 }] },
+        { mutationId: newMutationId('us') },
+      );
     await expectEverywhere('1', { state: 'packed', size: 'huge', tags: ['gift'] });
     await expectEverywhere('1', { weight: 3 }, 'parcel');
     await expect(write('eu', '1', { field: 'tags', op: 'add', element: 'x' })).rejects.toMatchObject({
@@ -139,14 +125,15 @@ describe('while clients write in every region', () => {
   }, 180_000);
 
   it('all regions get the release, go back, and get it again', async () => {
-    for (const region of ['eu', 'ap'] as const) await deploy(region, 'second');
+    await Promise.all([deploy('eu', 'second'), deploy('ap', 'second')]);
     for (const region of regions) {
       await deploy(region, 'first');
       await write(region, '1', set('size', 'small'));
     }
     await writers.goOn();
     await expectEverywhere('1', { state: 'packed', size: 'small', tags: ['gift'] });
-    for (const region of regions) await deploy(region, 'second');
+    await deploy('us', 'second');
+    await Promise.all([deploy('eu', 'second'), deploy('ap', 'second')]);
     await write('ap', '1', { field: 'tags', op: 'add', element: 'red' });
     await expectEverywhere('1', { state: 'packed', tags: ['gift', 'red'] });
     await expectEverywhere('1', { weight: 3 }, 'parcel');
@@ -181,7 +168,7 @@ describe('while clients write in every region', () => {
     await expectEverywhere('4', { size: 'small' });
     await expect.poll(() => quarantined('eu'), { timeout: millisMax }).toBe(1);
     await writers.goOn();
-    for (const region of ['eu', 'ap'] as const) await deploy(region, 'own-policy');
+    await Promise.all([deploy('eu', 'own-policy'), deploy('ap', 'own-policy')]);
     await expectEverywhere('3', { rounds: 1 });
     await expectNoneQuarantined();
   }, 300_000);

@@ -1,10 +1,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
 
-const pollMillis = 20;
-
 export interface UntilOptions {
   /** Default: no limit but the timeout of the test. */
   readonly millisMax?: number;
+  /** Default: 20. */
+  readonly pollMillis?: number;
   /** Text for the error after `millisMax`. */
   readonly diagnosis?: () => Promise<string>;
 }
@@ -12,7 +12,7 @@ export interface UntilOptions {
 /** Polls until the condition holds. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
-  { millisMax = Infinity, diagnosis }: UntilOptions = {},
+  { millisMax = Infinity, pollMillis = 20, diagnosis }: UntilOptions = {},
 ): Promise<void> {
   const deadline = performance.now() + millisMax;
   while (!(await condition())) {

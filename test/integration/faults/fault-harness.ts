@@ -14,7 +14,7 @@ import {
 import { createRegionKeys, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { startRegionProcess, type RegionProcess } from '@atoll/devstack/regions/region-process.js';
 import { stackFaults, type StackFaults } from '@atoll/devstack/stack-faults.js';
-import { attachStack, type DevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
+import { attachStack, DevStackError, type DevStack, type StackDescriptor } from '@atoll/devstack/stack.js';
 import { build } from '../../build.js';
 import { compiledModule } from '../../paths.js';
 import { OwnDatabase } from '../own-database.js';
@@ -113,6 +113,8 @@ interface Service {
 }
 
 const readyMillisMax = 60_000;
+/** Each poll opens a connection, and takes processor time from the processes that start. */
+const pollMillis = 75;
 /** Longer than a process allows itself. */
 const graceMillis = 6_000;
 const logLinesShown = 12;
@@ -282,11 +284,17 @@ function createHarness(stack: DevStack, byName: ReadonlyMap<string, Region>): Fa
       delays = loadDelayMatrix('none');
       await faults.heal();
       for (const region of regions)
-        for (const server of ['postgres', 'kafka'] as const) await faults.start(region, server);
+        for (const server of ['postgres', 'kafka'] as const)
+          await faults.start(region, server).catch(ignoreExternal);
       await Promise.all([...byName.values()].map(({ database }) => database.drop()));
       if (crashes.length > 0) throw new Error(crashes.join('\n\n'));
     },
   };
+}
+
+/** A stack refuses to start a server that is not its own. */
+function ignoreExternal(error: unknown): void {
+  if (!(error instanceof DevStackError) || error.code !== 'bad_option') throw error;
 }
 
 const untilReady = (service: Service): Promise<void> =>
@@ -302,7 +310,7 @@ function untilService(service: Service, condition: () => Promise<boolean>): Prom
     if (!service.latest?.isRunning()) throw new Error(`${service.name} does not run\n${await diagnosis()}`);
     return condition();
   };
-  return until(isMet, { millisMax: readyMillisMax, diagnosis });
+  return until(isMet, { millisMax: readyMillisMax, pollMillis, diagnosis });
 }
 
 function logOf({ logFile }: Service): readonly string[] {

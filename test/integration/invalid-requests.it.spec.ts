@@ -3,18 +3,12 @@ import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js
 import { invalidRequests } from '../api/invalid-requests.js';
 import { GrpcTestClient } from '../api/grpc-client.js';
 import { sendRequest, stateOf } from '../api/http-client.js';
-import { sized } from '../scenario-size.js';
 import { asGrpcRequest } from '../api/as-grpc-request.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { until } from './until.js';
 
 const types = ['cart', 'record'];
-/** In the short size, one request per error code. `test/api` sends all of them to regions in memory. */
-const requests = sized({
-  short: [...new Map(invalidRequests.map((request) => [request.code, request])).values()],
-  full: invalidRequests,
-});
 
 let regions: FaultHarness;
 let us: string;
@@ -57,7 +51,7 @@ describe('an invalid request gets a typed error and changes nothing:', () => {
     expect(regions.logLines().filter((line) => line.includes('"level":"error"'))).toEqual([]);
   });
 
-  it.each(requests)('$name ($code)', async (bad) => {
+  it.each(invalidRequests)('$name ($code)', async (bad) => {
     const { code, path } = bad;
     const { status, body } = await sendRequest(us, bad);
     expect(body).toMatchObject({ code, region: 'us', requestId: expect.any(String) });

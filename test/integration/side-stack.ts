@@ -1,0 +1,31 @@
+import { inject, type TestContext } from 'vitest';
+import { startStack, type ExternalServers, type StackDescriptor } from '@atoll/devstack/stack.js';
+import type {} from './global-setup.js';
+
+/** Names for two systems that run at the same time. Kafka topics are named after regions, so the systems share none. */
+export const systems = [
+  ['us', 'eu', 'ap', 'sa'],
+  ['ca', 'uk', 'jp', 'br'],
+] as const;
+
+/**
+ * A stack with ports of its own, until the end of the test. The first three regions use the servers of the shared stack, and
+ * further ones get their own. Its links do not carry the traffic to shared brokers, so they are not for cuts.
+ *
+ * @param ownPostgres a region that gets its own Postgres in any case
+ */
+export async function startSideStack(
+  { onTestFinished }: TestContext,
+  regions: readonly string[],
+  ownPostgres?: string,
+): Promise<StackDescriptor> {
+  const shared = inject('devStack').regions;
+  const serversOf = (region: string, index: number): ExternalServers => {
+    const { postgresUrl, kafkaBrokers } = shared[index] ?? {};
+    return region === ownPostgres ? { kafkaBrokers } : { postgresUrl, kafkaBrokers };
+  };
+  const external = Object.fromEntries(regions.map((region, index) => [region, serversOf(region, index)]));
+  const stack = await startStack({ regions, portBase: 0, latency: 'none', external });
+  onTestFinished(() => stack.stop());
+  return stack.descriptor;
+}
