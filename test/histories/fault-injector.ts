@@ -33,12 +33,12 @@ export class FaultInjector {
   }
 
   async killService(region: string): Promise<void> {
-    await this.harness.killService(region);
+    await this.harness.kill(region);
     this.#record('kill', `${region} service`, 'SIGKILL');
   }
 
   async startService(region: string): Promise<void> {
-    await this.harness.startService(region);
+    await this.harness.start(region);
     this.#record('start', `${region} service`, '');
   }
 

@@ -111,19 +111,3 @@ export const faultPlans: Readonly<Record<FaultSet, readonly FaultStep[]>> = {
   processes,
   handovers,
 };
-
-/** One fault of each kind, for runs of a few seconds. */
-export const shortFaultPlan: readonly FaultStep[] = [
-  { at: 0.06, act: (faults) => faults.cut('us', 'eu') },
-  { at: 0.16, act: (faults) => faults.heal('us', 'eu') },
-  { at: 0.18, act: (faults) => faults.handOver('us', 'planned') },
-  { at: 0.24, act: (faults) => faults.cut('eu', 'ap', true) },
-  { at: 0.34, act: (faults) => faults.heal('eu', 'ap') },
-  { at: 0.36, act: (faults) => faults.handOver('eu', 'forced') },
-  { at: 0.42, act: (faults) => faults.delayAll(longDelay) },
-  { at: 0.5, act: (faults) => faults.delayAll(normalDelay) },
-  { at: 0.54, act: (faults) => faults.pauseService('eu') },
-  { at: 0.66, act: (faults) => faults.resumeService('eu') },
-  { at: 0.7, act: (faults) => faults.killService('us') },
-  { at: 0.76, act: (faults) => faults.startService('us') },
-];

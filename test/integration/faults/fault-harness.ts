@@ -61,10 +61,6 @@ export interface FaultHarness extends StackFaults {
   /** Client of the first process of each region. */
   readonly clients: readonly RegionClient[];
   service(region: string, index?: number): RegionProcess;
-  /** Kills a service process and waits until it has ended. */
-  killService(region: string, index?: number): Promise<void>;
-  /** Starts a killed service process and waits until it is ready. */
-  startService(region: string, index?: number): Promise<void>;
   /** Stops the processes of a region in order, with SIGTERM. */
   shutDown(region: string): Promise<void>;
   /**
@@ -247,8 +243,6 @@ function createHarness(stack: DevStack, byName: ReadonlyMap<string, Region>): Fa
       if (latest === undefined) throw new Error(`${name} has not been started`);
       return latest;
     },
-    killService: async (region, index) => serviceOf(region, index).latest?.kill(),
-    startService: (region, index) => start(serviceOf(region, index)),
     shutDown,
     restart,
     ready: (region) => each(region, untilReady),

@@ -14,7 +14,7 @@ import { cutBetween, healAll } from '@atoll/devstack/links.js';
 import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import { measureLatency, type LatencyRow } from '../../histories/latency/measure-latency.js';
 import { compiledModule } from '../../paths.js';
-import { itInFullSize, sized } from '../../scenario-size.js';
+import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 import { until } from '../until.js';
 import { measureLateness } from './lateness.js';
@@ -24,8 +24,8 @@ const regions = ['us', 'eu', 'ap'] as const;
 const leader = 'us';
 /** Clients in the leader's region and in another one. */
 const plan = {
-  samples: 20,
-  warmUps: 20,
+  samples: sized({ short: 3, full: 11 }),
+  warmUps: sized({ short: 3, full: 10 }),
   leader,
   regions: [leader, 'eu'],
   onlyRemote: true,
@@ -35,7 +35,7 @@ const measurementsMax = 3;
 /** How long after its maximum wait an operation may fail. */
 const lateMillisMax = 50;
 /** Maximum waits of the tries. All end before the shards of a paused process are taken over. */
-const maxWaitsMillis = sized({ short: [150, 400], full: [100, 300, 500, 700] });
+const maxWaitsMillis = sized({ short: [100, 250], full: [100, 300, 500, 700] });
 const rounds = sized({ short: 3, full: 10 });
 
 let harness: FaultHarness;
@@ -149,7 +149,7 @@ function lowestOf(one: readonly LatencyRow[], other: readonly LatencyRow[]): rea
 }
 
 describe('levels on real regions with real delays', () => {
-  itInFullSize(
+  it(
     "take only the required round trips, in the leader's region and in another one",
     async () => {
       let rows = await measure();

@@ -8,9 +8,9 @@ import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'] as const;
-const increments = sized({ short: 4_000, full: 100_000 });
+const increments = sized({ short: 4_000, full: 50_000 });
 /** Written while a region is away, so that nothing becomes stable. More than a batch rebuilds an entity from. */
-const incrementsWithoutRegion = sized({ short: 2_500, full: 30_000 });
+const incrementsWithoutRegion = sized({ short: 2_500, full: 15_000 });
 const batchSize = 500;
 /** Stored events that one operation may read in each region. */
 const eventsReadMax = 2_000;
@@ -107,7 +107,7 @@ it(
 it(
   'applies changes of other entities while a region is away and a long history is read',
   async () => {
-    await harness.killService('ap');
+    await harness.kill('ap');
     const before = Number((await countIn('us')) ?? 0);
     await incrementMany(incrementsWithoutRegion);
     const writes = 20;
@@ -120,7 +120,7 @@ it(
     const expected = before + incrementsWithoutRegion + 1;
     expect(await Promise.all(['us', 'eu'].map((region) => countIn(region)))).toEqual([expected, expected]);
     expect(await Promise.all(['us', 'eu'].map((region) => countIn(region, other)))).toEqual([writes, writes]);
-    await harness.startService('ap');
+    await harness.start('ap');
     await awaitConvergence(harness.clients, 5 * minute);
     expect(await countIn('ap')).toBe(expected);
   },

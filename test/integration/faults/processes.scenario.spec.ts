@@ -61,9 +61,9 @@ async function carryOut(
 ): Promise<void> {
   await load.untilSucceeded(commandsBefore);
   if (cutTo !== undefined) await cutBetween(harness.stack, region, cutTo);
-  await (target === 'service' ? harness.killService(region) : harness.stack.kill(region, target));
+  await (target === 'service' ? harness.service(region).kill() : harness.stack.kill(region, target));
   await load.untilSucceeded(commandsDuring);
-  await (target === 'service' ? harness.startService(region) : harness.stack.start(region, target));
+  await harness.start(region, target === 'service' ? undefined : target);
   if (cutTo !== undefined) await healBetween(harness.stack, region, cutTo);
   const cut = cutTo === undefined ? '' : ` while ${region}<->${cutTo} was cut`;
   log(`killed and restarted ${target} of ${region}${cut}, ${load.recorder.operations.length} commands`);

@@ -24,14 +24,24 @@ interface Record {
   readonly message: KafkaMessage;
 }
 
-/** Reads all current records of a topic. */
-async function readTopic(cluster: Kafka, topic: string): Promise<readonly Record[]> {
+/** For each partition: the offset of the first record since a time, and the end. Earlier records are those of other suites. */
+async function rangesSince(cluster: Kafka, topic: string, sinceMillis: number) {
   const admin = cluster.admin();
   await admin.connect();
-  const offsets = await admin.fetchTopicOffsets(topic);
+  const starts = await admin.fetchTopicOffsetsByTimestamp(topic, sinceMillis);
+  const ends = await admin.fetchTopicOffsets(topic);
   await admin.disconnect();
+  return ends.map(({ partition, high }) => {
+    const offset = starts.find((start) => start.partition === partition)?.offset ?? high;
+    return { partition, offset, end: BigInt(high) };
+  });
+}
+
+/** Reads the records of a topic from a time until now. */
+async function readTopic(cluster: Kafka, topic: string, sinceMillis: number): Promise<readonly Record[]> {
+  const ranges = await rangesSince(cluster, topic, sinceMillis);
   const ends = new Map(
-    offsets.filter(({ low, high }) => low !== high).map(({ partition, high }) => [partition, BigInt(high)]),
+    ranges.filter(({ offset, end }) => BigInt(offset) < end).map(({ partition, end }) => [partition, end]),
   );
   const records: Record[] = [];
   if (ends.size === 0) return records;
@@ -39,8 +49,8 @@ async function readTopic(cluster: Kafka, topic: string): Promise<readonly Record
   // `disconnect` waits for the fetch in progress.
   const consumer = cluster.consumer({ groupId: `fault-harness-${Math.random()}`, maxWaitTimeInMs: 100 });
   await consumer.connect();
-  await consumer.subscribe({ topic, fromBeginning: true });
-  await consumer.run({
+  await consumer.subscribe({ topic });
+  const running = consumer.run({
     async eachMessage({ partition, message }) {
       const end = ends.get(partition);
       if (end === undefined) return;
@@ -49,19 +59,21 @@ async function readTopic(cluster: Kafka, topic: string): Promise<readonly Record
       if (ends.size === 0) resolve();
     },
   });
-  await whole;
+  for (const { partition, offset } of ranges) consumer.seek({ topic, partition, offset });
+  await Promise.all([running, whole]);
   await consumer.disconnect();
   return records;
 }
 
-/** Publishes every record of a region's topic again. Returns the number of records. */
+/** Publishes every record of a region's topic since a time again. Returns the number of records. */
 export async function republishTopic(
   harness: FaultHarness,
   { cluster, origin, times }: { readonly cluster: string; readonly origin: string; readonly times: number },
+  sinceMillis: number,
 ): Promise<number> {
   const kafka = clusterOf(harness, cluster);
   const topic = topicOf(origin);
-  const records = await readTopic(kafka, topic);
+  const records = await readTopic(kafka, topic, sinceMillis);
   const producer = kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner });
   await producer.connect();
   for (let time = 0; time < times; time += 1) {
@@ -88,8 +100,12 @@ const leasedShards = `
   union all
   select 1 from atoll.process where last_seen > clock_timestamp() - make_interval(secs => $1::float8 / 1000)`;
 
-/** Makes a stopped region consume every topic from the start. */
-export async function resetConsumerOffsets(harness: FaultHarness, region: string): Promise<void> {
+/** Makes a stopped region consume every topic again from a time. */
+export async function resetConsumerOffsets(
+  harness: FaultHarness,
+  region: string,
+  sinceMillis: number,
+): Promise<void> {
   const client = new pg.Client({ connectionString: harness.databaseUrl(region) });
   await client.connect();
   try {
@@ -99,11 +115,12 @@ export async function resetConsumerOffsets(harness: FaultHarness, region: string
     const leased = [timingDefault.leaseMillis];
     await until(async () => (await client.query(leasedShards, leased)).rowCount === 0);
     for (const origin of harness.regions.filter((other) => other !== region)) {
+      const ranges = await rangesSince(clusterOf(harness, region), topicOf(origin), sinceMillis);
       await client.query(
         `insert into atoll.consumer_offset (topic, partition, resume_offset)
-         select $1, partition, '0' from generate_series(0, 15) partition
-         on conflict (topic, partition) do update set resume_offset = '0'`,
-        [topicOf(origin)],
+         select $1, * from unnest($2::int[], $3::text[])
+         on conflict (topic, partition) do update set resume_offset = excluded.resume_offset`,
+        [topicOf(origin), ranges.map(({ partition }) => partition), ranges.map(({ offset }) => offset)],
       );
     }
   } finally {

@@ -28,26 +28,26 @@ async function waitFor(condition: () => Promise<boolean>): Promise<void> {
   await until(condition, { millisMax: minute, diagnosis: () => harness.diagnosis() });
 }
 
-async function redeliverAll(region: string): Promise<void> {
+async function redeliverAll(region: string, sinceMillis: number): Promise<void> {
   await waitFor(async () => (await harness.counter(region, 'events_received_total')) > 100);
   const received = await harness.counter(region, 'events_received_total');
-  await harness.killService(region);
-  await resetConsumerOffsets(harness, region);
-  await harness.startService(region);
+  await harness.kill(region);
+  await resetConsumerOffsets(harness, region, sinceMillis);
+  await harness.start(region);
   await waitFor(async () => (await harness.counter(region, 'events_redelivered_total')) >= received);
 }
 
 it(
   'loses nothing and applies nothing twice when topics are redelivered, records repeated and links cut in one direction',
   async () => {
+    const sinceMillis = Date.now();
     const load = await startRetailLoad(harness, { perSecond, clientsPerRegion: 6 });
     try {
       await load.untilSucceeded(300);
-      await redeliverAll('eu');
+      await redeliverAll('eu', sinceMillis);
       for (const topic of republished) {
         const before = await harness.counter(topic.cluster, 'events_redelivered_total');
-        // Most records may be those of other suites, which the region rejects.
-        await republishTopic(harness, { ...topic, times: 2 });
+        await republishTopic(harness, { ...topic, times: 2 }, sinceMillis);
         const isRedelivered = async (): Promise<boolean> =>
           (await harness.counter(topic.cluster, 'events_redelivered_total')) > before + 100;
         await waitFor(isRedelivered);
@@ -81,7 +81,7 @@ it(
     const entity = newPost('tail');
     const { dot } = await like('us', entity);
     await until(async () => (await likesIn('eu', entity)) === 1);
-    await harness.killService('eu');
+    await harness.kill('eu');
 
     const file = partitionFile(harness, { region: 'eu', origin: 'us', shard: Number(dot.split(':')[1]) });
     const before = file.bytes();
@@ -92,7 +92,7 @@ it(
     file.truncate(before);
     await harness.stack.start('eu', 'kafka');
 
-    await harness.startService('eu');
+    await harness.start('eu');
     await until(async () => (await likesIn('eu', entity)) === 6);
     expect(await harness.counter('eu', 'events_fetched_total')).toBeGreaterThan(0);
     // New records get the offsets of the lost ones.
@@ -133,7 +133,7 @@ it(
     await until(async () => (await likesIn('eu', entity)) === 1);
     expect(await likesIn('ap', entity)).toBe(0);
 
-    await harness.killService('us');
+    await harness.kill('us');
     await Promise.all([harness.stack.kill('us', 'postgres'), harness.stack.kill('us', 'kafka')]);
     await healBetween(harness.stack, 'eu', 'ap');
     await until(async () => (await likesIn('ap', entity)) === 1);
@@ -141,7 +141,7 @@ it(
     expect(entries.map((entry) => entry.dot)).toEqual([dot]);
 
     await Promise.all([harness.stack.start('us', 'postgres'), harness.stack.start('us', 'kafka')]);
-    await harness.startService('us');
+    await harness.start('us');
     await healBetween(harness.stack, 'us', 'ap');
     await awaitConvergence(harness.clients, minute);
   },

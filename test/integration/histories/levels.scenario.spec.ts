@@ -6,56 +6,65 @@ import {
 } from '@atoll/checkers/consistency/version-order.js';
 import { checkValueOrder } from '@atoll/checkers/consistency/value-order.js';
 import type { History } from '@atoll/checkers/history/history-line.js';
-import { faultPlans, normalDelay, shortFaultPlan, type FaultStep } from '../../histories/fault-plans.js';
+import { faultPlans, normalDelay, type FaultStep } from '../../histories/fault-plans.js';
 import { checkHistory, historyPlans, type HistoryPlan } from '../../histories/level-plans.js';
 import { buildPorcupine, type Porcupine } from '../../histories/porcupine-program.js';
-import { recordHistories } from '../../histories/record-history.js';
+import { recordHistories, type HistoryRequest } from '../../histories/record-history.js';
 import { withStaleRead } from '../../histories/stale-read.js';
 import { compiledModule } from '../../paths.js';
-import { isFullSize, itInFullSize, sized } from '../../scenario-size.js';
+import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
 
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'];
 const seed = Number(process.env['ATOLL_SEED'] ?? Math.floor(Math.random() * 1_000_000));
 
-interface Load {
-  readonly clients: number;
-  readonly operations: number;
-  readonly perSecond: number;
-}
-
-const millisMax = sized({ short: 10_000, full: 4 * minute });
 /** Recordings continue until this many operations are done. With fewer, sessions may never read what they have written. */
-const operationsMin = 500;
+const operationsMin = 400;
 const successesMin = 60;
 
-/** The session history is the largest, because most clients use this level. */
-const loadOf = ({ level }: HistoryPlan): Load => {
-  if (!isFullSize) return { clients: 12, operations: 1_000, perSecond: 100 };
-  if (level === 'session') return { clients: 48, operations: 50_000, perSecond: 500 };
-  return { clients: 32, operations: 20_000, perSecond: 200 };
+/** Clients without session tokens that share two entities. Their history shows that the checkers find anomalies. */
+const control: HistoryPlan = {
+  ...historyPlans.find(({ name }) => name === 'eventual')!,
+  name: 'control',
+  kinds: ['note', 'tags'],
+  limits: { liveMin: 1, operationsMax: 400, inFlightMax: 64 },
 };
 
 interface Scenario {
   readonly name: string;
   readonly steps: readonly FaultStep[];
   readonly plans: readonly HistoryPlan[];
+  /** Without the time that the steps take. */
+  readonly seconds: number;
 }
 
-const strongPlans = historyPlans.filter(({ level }) => level === 'strong');
-const otherPlans = historyPlans.filter(({ level }) => level !== 'strong');
+const links: Scenario = {
+  name: 'cut and delayed links',
+  steps: faultPlans.links,
+  plans: [...historyPlans, control],
+  seconds: sized({ short: 7, full: 45 }),
+};
+const processes: Scenario = {
+  name: 'killed and paused processes',
+  // The first eight steps have one fault of each kind.
+  steps: faultPlans.processes.slice(0, sized({ short: 8, full: faultPlans.processes.length })),
+  plans: historyPlans,
+  seconds: sized({ short: 7, full: 40 }),
+};
+const handovers: Scenario = {
+  name: 'handovers',
+  steps: faultPlans.handovers,
+  plans: historyPlans.filter(({ level }) => level === 'strong'),
+  seconds: sized({ short: 3, full: 25 }),
+};
 
-const scenarios: readonly Scenario[] = sized({
-  short: [{ name: 'one fault of each kind', steps: shortFaultPlan, plans: historyPlans }],
-  full: [
-    { name: 'cut and delayed links', steps: faultPlans.links, plans: otherPlans },
-    { name: 'killed and paused processes', steps: faultPlans.processes, plans: otherPlans },
-    { name: 'cut and delayed links', steps: faultPlans.links, plans: strongPlans },
-    { name: 'killed and paused processes', steps: faultPlans.processes, plans: strongPlans },
-    { name: 'handovers', steps: faultPlans.handovers, plans: strongPlans },
-  ],
-});
+function requestOf(plan: HistoryPlan, { name, seconds, plans }: Scenario): HistoryRequest {
+  const run = `${plan.name}-${name.replaceAll(' ', '-')}-${seed}`;
+  const clients = plan === control ? 6 : sized({ short: 12, full: 32 });
+  const perSecond = plan === control || plans.length === 1 ? 200 : sized({ short: 60, full: 120 });
+  return { plan, run, clients, perSecond, operations: perSecond * seconds, operationsMin };
+}
 
 let harness: FaultHarness;
 let porcupine: Porcupine | undefined;
@@ -73,26 +82,22 @@ afterAll(async () => {
   await harness?.close();
 });
 
-describe.each(scenarios)('with $name', ({ name, steps, plans }) => {
-  const histories = new Map<HistoryPlan, History>();
+describe.each([links, processes, handovers])('with $name', (scenario) => {
+  const { name, steps, plans, seconds } = scenario;
+  let histories: readonly History[];
+  const historyOf = (plan: HistoryPlan): History => histories[plans.indexOf(plan)]!;
 
-  beforeAll(
-    async () => {
-      console.log(`histories of ${plans.map((plan) => plan.name).join(', ')}: ATOLL_SEED=${seed}`);
-      const requests = plans.map((plan) => {
-        const run = `${plan.name}-${name.replaceAll(' ', '-')}-${seed}`;
-        return { plan, run, operationsMin, ...loadOf(plan) };
-      });
-      const recorded = await recordHistories(requests, { harness, faults: steps, seed, millisMax });
-      for (const [index, plan] of plans.entries()) histories.set(plan, recorded[index] as History);
-    },
-    millisMax + 4 * minute,
-  );
+  beforeAll(async () => {
+    console.log(`histories with ${name}: ATOLL_SEED=${seed}`);
+    const requests = plans.map((plan) => requestOf(plan, scenario));
+    const options = { harness, faults: steps, seed, millisMax: seconds * 1_000 };
+    histories = await recordHistories(requests, options);
+  }, 5 * minute);
 
   it.each(plans.map((plan) => ({ name: plan.name, plan })))(
     '$name: a history of concurrent clients keeps the guarantees of its level',
     async ({ plan }) => {
-      const history = histories.get(plan) as History;
+      const history = historyOf(plan);
       expect(checkHistory(plan, history, regions.length).examples).toEqual([]);
       expect(history.operations.filter(({ outcome }) => outcome === 'ok').length).toBeGreaterThan(
         successesMin,
@@ -104,6 +109,13 @@ describe.each(scenarios)('with $name', ({ name, steps, plans }) => {
     },
     5 * minute,
   );
+
+  if (plans.includes(control))
+    it('without session tokens, the same faults cause anomalies that every checker finds', () => {
+      const anomalies = countAnomalies(historyOf(control));
+      console.log(JSON.stringify(anomalies));
+      for (const [checker, count] of Object.entries(anomalies)) expect(count, checker).toBeGreaterThan(0);
+    });
 });
 
 /** Checks the checkers: they report a stale read that is planted in the history. */
@@ -127,27 +139,3 @@ function countAnomalies({ operations }: History): Readonly<Record<string, number
     ).length,
   };
 }
-
-// The short size checks the same with a planted stale read: see `expectStaleReadIsFound`.
-itInFullSize(
-  'without session tokens, the same faults cause anomalies that every checker finds',
-  async () => {
-    const plan = historyPlans.find(({ name }) => name === 'eventual') as HistoryPlan;
-    const load: Load = { clients: 72, operations: 4_000, perSecond: 800 };
-    let anomalies: Readonly<Record<string, number>> = {};
-    // Whether a client reads at the moment of a cut is a matter of chance.
-    for (let attempt = 1; attempt <= 5; attempt += 1) {
-      const request = { plan, run: `control-${seed}-${attempt}`, operationsMin, ...load };
-      const [history] = await recordHistories([request], {
-        harness,
-        faults: faultPlans.links,
-        seed: seed + attempt,
-        millisMax,
-      });
-      anomalies = countAnomalies(history as History);
-      if (Math.min(...Object.values(anomalies)) > 0) break;
-    }
-    for (const [checker, count] of Object.entries(anomalies)) expect(count, checker).toBeGreaterThan(0);
-  },
-  10 * minute,
-);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { loadHistory } from '@atoll/checkers/history/history-recorder.js';
 import { repositoryRoot } from '../../paths.js';
-import { itInFullSize } from '../../scenario-size.js';
+import { sized } from '../../scenario-size.js';
 
 let directory: string;
 beforeAll(async () => {
@@ -46,12 +46,9 @@ it('`npm run histories` writes a complete history that can be exported', async (
   expect((await readFile(exported, 'utf8')).length).toBeGreaterThan(10_000);
 });
 
-itInFullSize(
-  '`npm run histories -- --latency` writes a table and a plot of the latency of each level',
-  async () => {
-    expect(await histories('--latency', '2')).toContain('| read, eventual |');
-    expect(await readFile(join(directory, 'levels.svg'), 'utf8')).toMatch(/^<svg [\s\S]*<\/svg>\n$/);
-    const report = JSON.parse(await readFile(join(directory, 'levels.json'), 'utf8')) as { rows: unknown[] };
-    expect(report.rows.length).toBeGreaterThan(10);
-  },
-);
+it('`npm run histories -- --latency` writes a table and a plot of the latency of each level', async () => {
+  expect(await histories('--latency', sized({ short: '1', full: '2' }))).toContain('| read, eventual |');
+  expect(await readFile(join(directory, 'levels.svg'), 'utf8')).toMatch(/^<svg [\s\S]*<\/svg>\n$/);
+  const report = JSON.parse(await readFile(join(directory, 'levels.json'), 'utf8')) as { rows: unknown[] };
+  expect(report.rows.length).toBeGreaterThan(10);
+});

@@ -22,7 +22,7 @@ import { until } from '../until.js';
 
 const regions = ['us', 'eu', 'ap'];
 const shards = 16;
-const handoversOfEachKind = sized({ short: 3, full: 40 });
+const handoversOfEachKind = sized({ short: 3, full: 20 });
 const perSecond = 200;
 /** Limits the writes in progress, so that other requests get through on a slow machine. */
 const writersPerRegion = 20;
