@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { createRequire } from 'node:module';
+import { setTimeout as sleep } from 'node:timers/promises';
 import './patch-checksum.js';
 import './patch-compression.js';
 import './patch-idle-timer.js';
@@ -102,6 +103,8 @@ async function createTopics(admin: Admin, shapes: readonly TopicShape[]): Promis
   if (missing.length > 0) {
     // Another process may have created them meanwhile. The check below reads the result.
     await admin.createTopics({
+      // kafkajs would fail if the broker does not know the topics yet.
+      waitForLeaders: false,
       topics: missing.map((shape) => ({
         topic: shape.name,
         numPartitions: shape.partitions,
@@ -109,6 +112,7 @@ async function createTopics(admin: Admin, shapes: readonly TopicShape[]): Promis
         configEntries: Object.entries(shape.config).map(([name, value]) => ({ name, value })),
       })),
     });
+    await waitUntilListed(admin, missing);
   }
   const { topics } = await admin.fetchTopicMetadata({ topics: shapes.map((shape) => shape.name) });
   for (const shape of shapes) {
@@ -117,6 +121,18 @@ async function createTopics(admin: Admin, shapes: readonly TopicShape[]): Promis
     checkPartitions(shape, found.partitions.length);
   }
   return missing.length > 0;
+}
+
+const listAttemptsMax = 40;
+const listRetryMillis = 50;
+
+/** The controller confirms a new topic a moment before the brokers know it. */
+async function waitUntilListed(admin: Admin, shapes: readonly TopicShape[]): Promise<void> {
+  for (let attempt = 1; attempt <= listAttemptsMax; attempt += 1) {
+    const listed = new Set(await admin.listTopics());
+    if (shapes.every(({ name }) => listed.has(name))) return;
+    await sleep(listRetryMillis);
+  }
 }
 
 async function offsetRanges(admin: Admin, topics: readonly string[]): Promise<OffsetRange[]> {
