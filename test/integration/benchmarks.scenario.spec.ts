@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { repositoryRoot } from '../paths.js';
-import { sized } from '../scenario-size.js';
 
 interface BenchReport {
   readonly machine: { readonly cores: number; readonly system: string };
@@ -18,19 +17,20 @@ interface BenchReport {
 }
 
 /** The groups run at the same time. Those that delay or cut the links of the stack are in one group. */
-const groups = sized({
-  short: [['lag', 'catch-up']],
-  full: [
-    ['write', 'read', 'apply', 'text', 'capacity'],
-    ['conflicts', 'latency', 'lag', 'stall'],
-    ['distance', 'catch-up', 'growth', 'overload'],
-  ],
-});
+const groups = [
+  ['write', 'read', 'requests', 'apply', 'text'],
+  ['conflicts', 'latency', 'capacity', 'lag', 'growth'],
+  ['distance', 'stall', 'catch-up', 'overload'],
+];
+const countsLostWrites = ['latency', 'lag', 'distance', 'stall', 'catch-up'];
 const minute = 60_000;
 
 let directory: string;
+let stack: string;
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'atoll-bench-'));
+  stack = join(directory, 'stack.json');
+  await writeFile(stack, JSON.stringify(inject('devStack')));
 });
 afterAll(() => rm(directory, { recursive: true, force: true }));
 
@@ -47,7 +47,7 @@ async function bench(
   return { code, output };
 }
 
-async function reportOf(names: readonly string[], stack: string): Promise<BenchReport> {
+async function reportOf(names: readonly string[]): Promise<BenchReport> {
   const file = join(directory, `${names.join('-')}.json`);
   const only = names.flatMap((name) => ['--only', name]);
   const { code, output } = await bench(['--smoke', ...only, '--stack', stack, '--json', file]);
@@ -57,33 +57,31 @@ async function reportOf(names: readonly string[], stack: string): Promise<BenchR
 }
 
 describe('the benchmarks', () => {
-  it(
-    'run on real servers, and report their results and the machine',
-    async () => {
-      const stack = join(directory, 'stack.json');
-      await writeFile(stack, JSON.stringify(inject('devStack')));
-      const reports = await Promise.all(groups.map((names) => reportOf(names, stack)));
-      for (const [at, { machine, benchmarks }] of reports.entries()) {
-        expect(machine.cores).toBeGreaterThan(0);
-        expect(machine.system).toMatch(/^\w+ \d+(\.\d+)*$/);
-        expect(benchmarks.map(({ name }) => name)).toEqual(groups[at]);
-        for (const { rows, targets, figures } of benchmarks) {
-          expect(rows.length).toBeGreaterThan(1);
-          expect(targets.length).toBeGreaterThan(0);
-          expect(Object.keys(figures).length).toBeGreaterThan(0);
-        }
+  it.concurrent.each(groups.map((names) => [names]))(
+    '%j run on real servers, and report their results and the machine',
+    async (names) => {
+      const { machine, benchmarks } = await reportOf(names);
+      expect(machine.cores).toBeGreaterThan(0);
+      expect(machine.system).toMatch(/^\w+ \d+(\.\d+)*$/);
+      expect(benchmarks.map(({ name }) => name)).toEqual(names);
+      for (const { name, rows, targets, figures } of benchmarks) {
+        expect(rows.length).toBeGreaterThan(1);
+        expect(targets.length).toBeGreaterThan(0);
+        expect(Object.keys(figures).length).toBeGreaterThan(0);
+        const lost = targets.filter(({ what }) => what.startsWith('writes refused'));
+        expect(
+          lost.map(({ measured }) => measured),
+          name,
+        ).toEqual(countsLostWrites.includes(name) ? ['0'] : []);
       }
-      const targets = reports.flatMap(({ benchmarks }) => benchmarks.flatMap((one) => one.targets));
-      const lost = targets.filter(({ what }) => what.startsWith('writes refused'));
-      expect(lost.length).toBeGreaterThan(sized({ short: 1, full: 3 }));
-      for (const { what, measured } of lost) expect(measured, what).toBe('0');
     },
-    4 * minute,
+    10 * minute,
   );
 
   it('reject an unknown name, and list the known ones', async () => {
     const { code, output } = await bench(['--only', 'nothing']);
     expect(code).toBe(2);
-    expect(output).toContain('there is no benchmark "nothing"; use write, read');
+    const known = /there is no benchmark "nothing"; use (.*)/.exec(output)?.[1]?.split(', ');
+    expect(known?.sort(), 'each benchmark is in a group').toEqual(groups.flat().sort());
   });
 });

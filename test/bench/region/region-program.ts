@@ -226,7 +226,8 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
 async function waitForShards(engine: RegionProcess, share: number): Promise<ReadonlySet<number>> {
   for (;;) {
     const { owned } = await engine.status();
-    if (owned.length === share) return new Set(owned);
+    // A region with a new database refuses requests until the other regions have accepted it.
+    if (owned.length === share && engine.refusal === undefined) return new Set(owned);
     await sleep(50);
   }
 }

@@ -128,6 +128,8 @@ export async function openFaultHarness(
   const harness = createHarness(stack, new Map(await Promise.all(planned)));
   try {
     await harness.setLatency(latency);
+    // The benchmarks lead the links to other ports.
+    for (const region of regions) await stack.grpcTarget(region, stack.region(region).ports.grpc);
     await Promise.all(regions.filter((one) => !later.includes(one)).map((region) => harness.start(region)));
     return harness;
   } catch (error) {
