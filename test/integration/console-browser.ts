@@ -3,26 +3,33 @@ import { createRequire } from 'node:module';
 import { chromium, type Browser, type Page } from 'playwright-core';
 import type { TestContext } from 'vitest';
 import { requiredProgram } from '../required-program.js';
+import { sized } from '../scenario-size.js';
 
 /** For anything that a page waits for, on a busy machine. */
 const waitMillisMax = 100_000;
 
+/** The pages pause between the steps of a situation, and between two questions to a region. The full size has their own pace. */
+const pauseMillisMax = sized({ short: 300, full: Infinity });
+const shortenPauses = `{
+  const set = setTimeout;
+  window.setTimeout = (work, millis, ...rest) => set(work, Math.min(millis ?? 0, ${pauseMillisMax}), ...rest);
+}`;
+
 /** Opens pages of the console in Chromium, and collects their errors. */
 export class ConsoleBrowser {
   private browser: Browser | undefined;
-  private page: Page | undefined;
   /** Errors of the last page. Refused changes are part of some tests. */
   errors: string[] = [];
 
-  /** Closes the page before it. */
+  /** The page is closed at the end of the test. */
   async open(context: TestContext): Promise<Page> {
     const executablePath = await requiredProgram(context, 'chromium');
     // Its sandbox does not work for root.
     const options = { executablePath, chromiumSandbox: false, args: ['--disable-gpu'] };
     this.browser ??= await chromium.launch(options);
-    await this.page?.close();
     const page = await this.browser.newPage({ reducedMotion: 'reduce' });
-    this.page = page;
+    context.onTestFinished(() => page.close());
+    await page.addInitScript(shortenPauses);
     const errors: string[] = [];
     this.errors = errors;
     page.setDefaultTimeout(waitMillisMax);
@@ -62,23 +69,28 @@ export async function notReachedByTab(page: Page): Promise<readonly string[]> {
   );
 }
 
+const axe = await readFile(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+const colourRules = ['color-contrast', 'link-in-text-block'];
+
+interface Violation {
+  readonly id: string;
+  readonly nodes: readonly { readonly html: string }[];
+}
+
 /** Violations of the rules for accessible pages, in light and dark. */
 export async function violations(page: Page): Promise<readonly string[]> {
-  const axe = await readFile(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+  if (await page.evaluate('window.axe === undefined')) await page.evaluate(axe);
   const found: string[] = [];
-  for (const colorScheme of ['light', 'dark'] as const) {
+  // The dark page differs only in its colours.
+  for (const [colorScheme, runOnly] of [['light'], ['dark', colourRules]] as const) {
     await page.emulateMedia({ colorScheme });
-    await page.evaluate(axe);
-    const results = (await page.evaluate('axe.run()')) as {
-      readonly violations: readonly {
-        readonly id: string;
-        readonly nodes: readonly { readonly html: string }[];
-      }[];
-    };
+    // It takes longer to describe and to transfer the elements that pass than to check them.
+    const options = JSON.stringify({ runOnly, resultTypes: ['violations'] });
+    const broken = await page.evaluate<readonly Violation[]>(
+      `axe.run(${options}).then((all) => all.violations)`,
+    );
     found.push(
-      ...results.violations.flatMap(({ id, nodes }) =>
-        nodes.map(({ html }) => `${colorScheme} ${id}: ${html}`),
-      ),
+      ...broken.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${colorScheme} ${id}: ${html}`)),
     );
   }
   return found;

@@ -1,70 +1,70 @@
 import { randomUUID } from 'node:crypto';
 import type { Page } from 'playwright-core';
-import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, inject, it } from 'vitest';
 import type { BatchChange, FieldOperation } from '@atoll/api/types.js';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
-import { AtollError, createRegionClient, type RegionClient } from '@atoll/client';
+import { AtollError, awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client';
 import { tourDeclaration } from '@atoll/demo/programs.js';
-import { startAtoll, type TestAtoll } from '@atoll/testing';
-import { build } from '../build.js';
 import { sized } from '../scenario-size.js';
 import { ConsoleBrowser, violations } from './console-browser.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
 const minute = 60_000;
 const conflictCount = sized({ short: 3_000, full: 100_000 });
 const eventCount = sized({ short: 2_000, full: 20_000 });
+const fillMillisMax = sized({ short: 5, full: 20 }) * minute;
 const batchSize = 500;
 const batchesAtOnce = 4;
 
-let atoll: TestAtoll;
+let atoll: FaultHarness;
 let server: ConsoleServer;
 const clients = new Map<string, RegionClient>();
 const browser = new ConsoleBrowser();
 let page: Page;
 
-beforeAll(
-  async () => {
-    await build();
-    atoll = await startAtoll({ config: tourDeclaration });
-    const regions = Object.entries(atoll.regions).map(([region, url]) => ({
-      region,
-      url,
-      token: atoll.token,
-    }));
-    for (const { region, url, token } of regions)
-      clients.set(region, createRegionClient({ region, url, ...(token !== undefined && { token }) }));
-    server = await serveConsole({ port: 0, regions });
-    await writeMany('us', eventCount, () => 'long', addTea);
-    await atoll.converged({ withinMillis: 10 * minute });
-    await atoll.cut('us');
-    await atoll.cut('eu');
-    for (const region of ['us', 'eu'])
-      await writeMany(region, conflictCount, (index) => `c-${index}`, {
-        field: 'coupon',
-        op: 'set',
-        value: region,
-      });
-    await atoll.heal();
-    await atoll.converged({ withinMillis: 20 * minute });
-    // From now on, ap is dead, and eu is cut off with a change that us lacks.
-    await atoll.kill('ap');
-    await atoll.cut('eu');
-    await writeMany('eu', 1, () => 'long', addTea);
-    await writeMany('eu', 1, () => 'c-0', { field: 'coupon', op: 'set', value: 'later' });
-  },
-  sized({ short: 5, full: 40 }) * minute,
-);
+beforeAll(async () => {
+  atoll = await openFaultHarness(inject('devStack'), {
+    regions: ['us', 'eu', 'ap'],
+    declaration: tourDeclaration,
+  });
+  const regions = atoll.regions.map((region) => ({ region, url: atoll.url(region) }));
+  // The clients of the harness do not wait long enough for large batches.
+  for (const address of regions) clients.set(address.region, createRegionClient(address));
+  server = await serveConsole({ port: 0, regions });
+  await writeMany('us', eventCount, () => 'long', addTea);
+  await converged();
+  await atoll.cut('us');
+  await atoll.cut('eu');
+  for (const region of ['us', 'eu'])
+    await writeMany(region, conflictCount, (index) => `c-${index}`, {
+      field: 'coupon',
+      op: 'set',
+      value: region,
+    });
+  await atoll.heal();
+  await converged();
+  // From now on, ap is dead, and eu is cut off with a change that us lacks.
+  await atoll.kill('ap');
+  await atoll.cut('eu');
+  await writeMany('eu', 1, () => 'long', addTea);
+  await writeMany('eu', 1, () => 'c-0', { field: 'coupon', op: 'set', value: 'later' });
+}, fillMillisMax);
 afterAll(async () => {
   await browser.close();
   await server?.close();
   for (const client of clients.values()) client.close();
-  await atoll?.stop();
+  await atoll?.close();
 }, minute);
 beforeEach(async (context) => {
   page = await browser.open(context);
 });
 
 const addTea: FieldOperation = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } };
+
+async function converged(): Promise<void> {
+  const quarantined = await awaitConvergence([...clients.values()], fillMillisMax);
+  expect(quarantined).toEqual([]);
+}
 
 /** Writes to carts, in batches. */
 async function writeMany(

@@ -14,7 +14,7 @@ import { tourDeclaration } from '@atoll/demo/programs.js';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';
 import { repositoryRoot } from '../paths.js';
-import { itInFullSize } from '../scenario-size.js';
+import { sized } from '../scenario-size.js';
 import { ConsoleBrowser, notReachedByTab, tooWide, violations } from './console-browser.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
@@ -27,7 +27,10 @@ let server: ConsoleServer;
 const browser = new ConsoleBrowser();
 beforeAll(async () => {
   regions = await openFaultHarness(inject('devStack'), { regions: names, declaration: tourDeclaration });
-  links = new StackLinks(regions.stack, { leaseMillis: 500 });
+  links = new StackLinks(regions.stack, {
+    leaseMillis: 500,
+    ...sized({ short: { slowMillis: 30 }, full: {} }),
+  });
   const addresses = names.map((region) => ({ region, url: regions.url(region) }));
   server = await serveConsole({ port: 0, regions: addresses, links });
 }, buildMillisMax);
@@ -39,6 +42,9 @@ afterAll(async () => {
 
 let page: Page;
 beforeEach(async (context) => {
+  // Undoes what the test before has done to the links. Its lease would end at some moment of this test.
+  const release = await links.reserve('A test begins.');
+  await release();
   page = await browser.open(context);
 });
 
@@ -111,11 +117,13 @@ describe('Play', () => {
     await page.goto(server.url);
     await choose('Play');
     await page.getByText('cup +1').first().waitFor();
-    expect(await Promise.all(names.map(shownIn))).toEqual([
-      { Cup: '2', Milk: '–', Tea: '4' },
-      { Cup: '2', Milk: '1', Tea: '–' },
-      { Cup: '3', Milk: '–', Tea: '1' },
-    ]);
+    await expect
+      .poll(() => Promise.all(names.map(shownIn)))
+      .toEqual([
+        { Cup: '2', Milk: '–', Tea: '4' },
+        { Cup: '2', Milk: '1', Tea: '–' },
+        { Cup: '3', Milk: '–', Tea: '1' },
+      ]);
     const apart = [
       { cup: 2, tea: 4 },
       { cup: 2, milk: 1 },
@@ -156,24 +164,21 @@ describe('Play', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  itInFullSize(
-    'shows the result, and does not offer to play, after the last item was sold while connected',
-    async () => {
-      await page.goto(`${server.url}/play/last-item`);
-      await page.locator('button.main[aria-disabled="false"]', { hasText: 'Play' }).waitFor();
-      // The link was cut by the test before: until eu can ask us for the right, it refuses.
-      const buy = page.getByRole('button', { name: 'Buy a tin of tea in eu' });
-      const isSold = async (): Promise<boolean> => {
-        if (await buy.isEnabled()) await buy.click();
-        return (await page.getByText('0 left').count()) > 0;
-      };
-      await expect.poll(isSold, { interval: 500 }).toBe(true);
-      await page.getByText('Sold once.').waitFor();
-      await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
-      for (const region of names) expect(await shownIn(region)).toEqual({ 'Tin of tea': '0 left' });
-      expect(browser.errors).toEqual([]);
-    },
-  );
+  it('shows the result, and does not offer to play, after the last item was sold while connected', async () => {
+    await page.goto(`${server.url}/play/last-item`);
+    await page.locator('button.main[aria-disabled="false"]', { hasText: 'Play' }).waitFor();
+    // The link was cut by the test before: until eu can ask us for the right, it refuses.
+    const buy = page.getByRole('button', { name: 'Buy a tin of tea in eu' });
+    const isSold = async (): Promise<boolean> => {
+      if (await buy.isEnabled()) await buy.click();
+      return (await page.getByText('0 left').count()) > 0;
+    };
+    await expect.poll(isSold, { interval: 500 }).toBe(true);
+    await page.getByText('Sold once.').waitFor();
+    await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
+    for (const region of names) expect(await shownIn(region)).toEqual({ 'Tin of tea': '0 left' });
+    expect(browser.errors).toEqual([]);
+  });
 
   it('keeps both slots of a meeting until the visitor decides, by keyboard alone', async () => {
     await page.goto(`${server.url}/play/meeting`);
@@ -205,9 +210,9 @@ describe('Play', () => {
     await page.goto(`${server.url}/play/viewing`);
     await choose('Play');
     await page.getByText('at 20 min').first().waitFor();
-    expect(await Promise.all(names.map(shownIn))).toEqual(
-      ['60 min', '20 min', '10 min'].map((text) => ({ Film: text })),
-    );
+    await expect
+      .poll(() => Promise.all(names.map(shownIn)))
+      .toEqual(['60 min', '20 min', '10 min'].map((text) => ({ Film: text })));
     await choose('Connect all');
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
     expect(await valuesOf('viewing')).toMatchObject(names.map(() => ({ positionMillis: 3_600_000 })));
@@ -247,7 +252,7 @@ describe('Play', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  itInFullSize('lets each region change an entity of any declared type', async () => {
+  it('lets each region change an entity of any declared type', async () => {
     await page.goto(`${server.url}/play/own-article`);
     await choose('Play');
     await page.locator('.diagram').getByText('tags: add red').first().waitFor();
@@ -261,7 +266,7 @@ describe('Play', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  itInFullSize('fits a phone', async () => {
+  it('fits a phone', async () => {
     await page.setViewportSize({ width: 390, height: 844 });
     await page.goto(server.url);
     await choose('Play');
@@ -270,29 +275,26 @@ describe('Play', () => {
     expect(await violations(page)).toEqual([]);
   });
 
-  itInFullSize(
-    'connects the links again when its pages are closed, but not those that others have cut',
-    async () => {
-      const isCut = async (from: string, to: string) =>
-        (await regions.stack.link(from, to).status()).cut !== undefined;
-      await page.goto(server.url);
-      await page.locator('button.main[aria-disabled="false"]').waitFor();
-      await page.getByRole('button', { name: 'Cut us and eu' }).click();
-      await page.getByRole('button', { name: 'Connect us and eu' }).waitFor();
-      await regions.stack.link('eu', 'ap').cut();
-      await page.getByRole('button', { name: 'Connect eu and ap' }).waitFor();
-      expect(await isCut('us', 'eu')).toBe(true);
-      await page.close();
-      await expect.poll(() => isCut('us', 'eu')).toBe(false);
-      const delayOf = async () =>
-        (await regions.stack.link('us', 'eu').status()).delayMillis['from-to'].oneWayMillis;
-      await expect.poll(delayOf).toBe(0);
-      expect(await isCut('eu', 'ap')).toBe(true);
-      await regions.stack.link('eu', 'ap').heal();
-    },
-  );
+  it('connects the links again when its pages are closed, but not those that others have cut', async () => {
+    const isCut = async (from: string, to: string) =>
+      (await regions.stack.link(from, to).status()).cut !== undefined;
+    await page.goto(server.url);
+    await page.locator('button.main[aria-disabled="false"]').waitFor();
+    await page.getByRole('button', { name: 'Cut us and eu' }).click();
+    await page.getByRole('button', { name: 'Connect us and eu' }).waitFor();
+    await regions.stack.link('eu', 'ap').cut();
+    await page.getByRole('button', { name: 'Connect eu and ap' }).waitFor();
+    expect(await isCut('us', 'eu')).toBe(true);
+    await page.close();
+    await expect.poll(() => isCut('us', 'eu')).toBe(false);
+    const delayOf = async () =>
+      (await regions.stack.link('us', 'eu').status()).delayMillis['from-to'].oneWayMillis;
+    await expect.poll(delayOf).toBe(0);
+    expect(await isCut('eu', 'ap')).toBe(true);
+    await regions.stack.link('eu', 'ap').heal();
+  });
 
-  itInFullSize('waits while something else uses the links, and then begins anew', async () => {
+  it('waits while something else uses the links, and then begins anew', async () => {
     await page.goto(server.url);
     await page.locator('button.main[aria-disabled="false"]').waitFor();
     const release = await links.reserve('The tour runs.');
@@ -331,7 +333,7 @@ describe('Entities', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  itInFullSize('finds entities by the beginning of their id, by keyboard', async () => {
+  it('finds entities by the beginning of their id, by keyboard', async () => {
     const url = '/v1/entities/profile/';
     for (const id of ['ada-1', 'ada-2', 'ben']) {
       await sendRequest(regions.url('us'), {
@@ -352,7 +354,7 @@ describe('Entities', () => {
     await page.getByRole('row', { name: /^city Rome/ }).waitFor();
   });
 
-  itInFullSize('shows odd ids, markup and long values as text, within a phone', async () => {
+  it('shows odd ids, markup and long values as text, within a phone', async () => {
     const id = `<b>50% a/b?#${'x'.repeat(200)}😀`;
     const [markup, long] = ['<img src=x>', 'y'.repeat(1_000)];
     const operations = [{ field: 'tags', op: 'add', element: long }];
@@ -377,7 +379,7 @@ describe('Entities', () => {
     expect(await violations(page)).toEqual([]);
   });
 
-  itInFullSize('no longer calls an entity equal when the console has ended', async () => {
+  it('no longer calls an entity equal when the console has ended', async () => {
     await sendRequest(regions.url('us'), {
       method: 'PATCH',
       url: '/v1/entities/profile/left',
@@ -426,7 +428,7 @@ describe('the form of an entity', () => {
   });
 });
 
-itInFullSize('offers only what the access token allows, and names the role that is missing', async () => {
+it('offers only what the access token allows, and names the role that is missing', async () => {
   const token = 'a-token-that-only-reads';
   const memory = await MemoryApiServers.started([{ role: 'read', name: 'reader', token }]);
   const reading = await serveConsole({
@@ -520,7 +522,7 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
 });
 
 describe('Regions', () => {
-  itInFullSize('moves the leaders of strong shards, after it has shown what would change', async () => {
+  it('moves the leaders of strong shards, after it has shown what would change', async () => {
     const leaders = async (): Promise<readonly unknown[]> => {
       const { body } = await sendRequest(regions.url('us'), { method: 'GET', url: '/v1/admin/members' });
       return [
@@ -564,7 +566,7 @@ describe('Regions', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  itInFullSize('shows the links that the visitor has cut before', async () => {
+  it('shows the links that the visitor has cut before', async () => {
     await page.goto(server.url);
     await page.locator('button.main[aria-disabled="false"]').waitFor();
     await page.getByRole('button', { name: 'Cut us and eu' }).click();
@@ -578,7 +580,7 @@ describe('Regions', () => {
     await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
   });
 
-  itInFullSize('shows a region while the others accept connections and do not answer', async () => {
+  it('shows a region while the others accept connections and do not answer', async () => {
     const silent = await serveOther(() => undefined);
     const { url } = await serveDeployed({ eu: silent, ap: silent });
     let timeouts = 0;
@@ -589,7 +591,7 @@ describe('Regions', () => {
     expect(timeouts).toBe(0);
   });
 
-  itInFullSize('names a region whose load balancer answers with an error page', async () => {
+  it('names a region whose load balancer answers with an error page', async () => {
     const balancer = await serveOther((_request, response) =>
       response.writeHead(503).end('<h1>No server</h1>'),
     );
@@ -598,7 +600,7 @@ describe('Regions', () => {
     await page.getByRole('cell', { name: 'status 503' }).waitFor();
   });
 
-  itInFullSize('fits a phone, and shows the others while one region does not answer', async () => {
+  it('fits a phone, and shows the others while one region does not answer', async () => {
     const addresses = names.map((region) => ({
       region,
       url: region === 'ap' ? 'http://127.0.0.1:1' : regions.url(region),
@@ -627,25 +629,31 @@ describe('Regions', () => {
   });
 });
 
+async function whileApart(work: () => Promise<void>): Promise<void> {
+  // Without a page that watches the links, they are connected again after a while.
+  const stopWatching = links.watch(() => undefined);
+  await links.change({ isCut: true });
+  await work();
+  await links.change({ isCut: false });
+  stopWatching();
+}
+
 /** Cuts all links, and sets a field in each of the regions. */
 async function changeApart(
   changes: readonly (readonly [region: string, type: string, id: string, field: string, value: string])[],
 ): Promise<void> {
-  // Without a page that watches the links, they are connected again after a while.
-  const stopWatching = links.watch(() => undefined);
-  await links.change({ isCut: true });
-  for (const [region, type, id, field, value] of changes) {
-    const url = `/v1/entities/${type}/${id}`;
-    const http = regions.url(region);
-    const { status } = await sendRequest(http, {
-      method: 'PATCH',
-      url,
-      body: JSON.stringify({ [field]: value }),
-    });
-    expect(status).toBe(200);
-  }
-  await links.change({ isCut: false });
-  stopWatching();
+  await whileApart(async () => {
+    for (const [region, type, id, field, value] of changes) {
+      const url = `/v1/entities/${type}/${id}`;
+      const http = regions.url(region);
+      const { status } = await sendRequest(http, {
+        method: 'PATCH',
+        url,
+        body: JSON.stringify({ [field]: value }),
+      });
+      expect(status).toBe(200);
+    }
+  });
 }
 
 /** The number of conflicts that a region lists for an entity as unresolved. */
@@ -686,17 +694,17 @@ describe('Conflicts', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  itInFullSize('brings back what a delete removed, and keeps the edit', async () => {
+  it('brings back what a delete removed, and keeps the edit', async () => {
     const url = '/v1/entities/profile/conflicts-ada';
     const us = regions.url('us');
     await sendRequest(us, { method: 'PATCH', url, body: '{"name":"Ada","city":"Rome"}' });
     await expect
       .poll(async () => (await sendRequest(regions.url('eu'), { method: 'GET', url })).status)
       .toBe(200);
-    await links.change({ isCut: true });
-    await sendRequest(us, { method: 'DELETE', url });
-    await sendRequest(regions.url('eu'), { method: 'PATCH', url, body: '{"city":"Turin"}' });
-    await links.change({ isCut: false });
+    await whileApart(async () => {
+      await sendRequest(us, { method: 'DELETE', url });
+      await sendRequest(regions.url('eu'), { method: 'PATCH', url, body: '{"city":"Turin"}' });
+    });
     await expect.poll(() => countOpen('us', 'profile', 'conflicts-ada')).toBe(1);
     await page.goto(`${server.url}/conflicts`);
     await page.getByRole('link', { name: 'profile/conflicts-ada' }).first().click();
@@ -711,7 +719,7 @@ describe('Conflicts', () => {
     }
   });
 
-  itInFullSize('shows what a rule decided, and replaces the selected results', async () => {
+  it('shows what a rule decided, and replaces the selected results', async () => {
     const ids = ['coupon-1', 'coupon-2', 'coupon-3'];
     await changeApart(
       ids.flatMap((id) => [
@@ -740,7 +748,7 @@ describe('Conflicts', () => {
     expect(await couponOf('coupon-3')).toEqual(names.map(() => 'AUTUMN'));
   });
 
-  itInFullSize('fits a phone: first the list, then one conflict', async () => {
+  it('fits a phone: first the list, then one conflict', async () => {
     const id = 'conflicts-phone';
     await changeApart([
       ['us', 'meeting', id, 'slot', '10:00'],
@@ -775,44 +783,41 @@ async function slotsOf(id: string): Promise<readonly unknown[]> {
 }
 
 // The last test: it leaves two regions.
-itInFullSize(
-  'shows a region that has stopped with the command to run, then the events that it lacks, then that it was removed',
-  async () => {
-    const at = (region: string) => createRegionClient({ region, url: regions.url(region) });
-    await at('us').change(
-      { type: 'cart', id: 'to-fetch' },
-      { operations: [{ field: 'coupon', op: 'set', value: 'A' }] },
-      { mutationId: crypto.randomUUID() },
-    );
-    await page.setViewportSize({ width: 390, height: 844 });
-    await page.goto(`${server.url}/regions`);
-    await regions.replaceDatabase('ap');
-    await regions.restart('ap');
-    await page.getByRole('heading', { name: 'ap is not ready' }).waitFor();
-    await page.getByText(/^Region 'ap' has stopped: .* run: atoll region join ap$/).waitFor();
-    expect(await tooWide(page)).toEqual([]);
-    expect(await violations(page)).toEqual([]);
+it('shows a region that has stopped with the command to run, then the events that it lacks, then that it was removed', async () => {
+  const at = (region: string) => createRegionClient({ region, url: regions.url(region) });
+  await at('us').change(
+    { type: 'cart', id: 'to-fetch' },
+    { operations: [{ field: 'coupon', op: 'set', value: 'A' }] },
+    { mutationId: crypto.randomUUID() },
+  );
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.goto(`${server.url}/regions`);
+  await regions.replaceDatabase('ap');
+  await regions.restart('ap');
+  await page.getByRole('heading', { name: 'ap is not ready' }).waitFor();
+  await page.getByText(/^Region 'ap' has stopped: .* run: atoll region join ap$/).waitFor();
+  expect(await tooWide(page)).toEqual([]);
+  expect(await violations(page)).toEqual([]);
 
-    // The region cannot store what it fetches, so it does not finish joining.
-    const database = new pg.Client(regions.databaseUrl('ap'));
-    await database.connect();
-    try {
-      await database.query('begin; lock table atoll.event in share mode');
-      await joinRegion(at('ap'), { dryRun: false });
-      await page.getByText(/joins the others with a new database: it lacks [1-9]\d* events/).waitFor();
-    } finally {
-      await database.end();
-    }
-    await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
+  // The region cannot store what it fetches, so it does not finish joining.
+  const database = new pg.Client(regions.databaseUrl('ap'));
+  await database.connect();
+  try {
+    await database.query('begin; lock table atoll.event in share mode');
+    await joinRegion(at('ap'), { dryRun: false });
+    await page.getByText(/joins the others with a new database: it lacks [1-9]\d* events/).waitFor();
+  } finally {
+    await database.end();
+  }
+  await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
 
-    await regions.shutDown('ap');
-    await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
-    for (const region of ['us', 'eu'])
-      await expect
-        .poll(() => removeRegion(at(region), { region: 'ap', dryRun: false }))
-        .toMatchObject({ applied: true });
-    await page.getByRole('heading', { name: 'All remaining regions are healthy' }).waitFor();
-    await page.getByRole('row', { name: /^ap .*removed$/ }).waitFor();
-    expect(await violations(page)).toEqual([]);
-  },
-);
+  await regions.shutDown('ap');
+  await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
+  for (const region of ['us', 'eu'])
+    await expect
+      .poll(() => removeRegion(at(region), { region: 'ap', dryRun: false }))
+      .toMatchObject({ applied: true });
+  await page.getByRole('heading', { name: 'All remaining regions are healthy' }).waitFor();
+  await page.getByRole('row', { name: /^ap .*removed$/ }).waitFor();
+  expect(await violations(page)).toEqual([]);
+});

@@ -1,33 +1,26 @@
-import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createRegionClient, type RegionClient } from '@atoll/client';
+import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { awaitConvergence } from '@atoll/client';
 import { documentFileDefault } from '@atoll/demo/tour/tour-files.js';
 import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { readDocumentFile } from '@atoll/checkers/workload/document-file.js';
 import { longestChain, replayBare, runsOf } from '@atoll/checkers/workload/document-plan.js';
 import { replayDocument } from '@atoll/checkers/workload/document-replay.js';
 import { createWorkload } from '@atoll/checkers/workload/workload.js';
-import { startAtoll, type TestAtoll } from '@atoll/testing';
-import { build } from '../build.js';
-import { compiledModule } from '../paths.js';
 import { sized } from '../scenario-size.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
 const minute = 60_000;
 
-let atoll: TestAtoll;
-let clients: readonly RegionClient[];
+let regions: FaultHarness;
 beforeAll(async () => {
-  await build();
-  atoll = await startAtoll({ config: compiledModule('integration/faults/declaration.js') });
-  clients = Object.entries(atoll.regions).map(([region, url]) => createRegionClient({ region, url }));
+  regions = await openFaultHarness(inject('devStack'), { regions: ['us', 'eu', 'ap'] });
 }, 3 * minute);
-afterAll(async () => {
-  for (const client of clients ?? []) client.close();
-  await atoll?.stop();
-}, minute);
+afterAll(() => regions?.close());
 
 it(
   'merges the edits of two writers in two regions to the text that Yjs alone produces',
   async () => {
+    const { clients } = regions;
     const trace = await readDocumentFile(documentFileDefault);
     const count = sized({ short: 2_000, full: trace.transactions.length });
     const bare = replayBare(trace, count);
@@ -38,7 +31,7 @@ it(
     const entity = { type: 'note', id: 'document' };
     const workload = createWorkload(recorder, clients);
     await replayDocument({ workload, entity, regions: ['us', 'eu'], runs, bare });
-    await atoll.converged({ withinMillis: minute });
+    expect(await awaitConvergence(clients, minute)).toEqual([]);
     expect(recorder.operations.filter(({ outcome }) => outcome === 'ok')).toHaveLength(count);
     if (count === trace.transactions.length) expect(bare.text).toBe(trace.endContent);
     for (const client of clients) {

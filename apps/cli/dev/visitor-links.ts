@@ -6,10 +6,16 @@ import type { LinksChange, LinksState, LinkState, RegionPair } from '../console/
 import type { VisitorLinks } from '../console/console-server.js';
 
 /** Slow enough to see each change on its way. With more, connections take seconds to recover from a cut. */
-const slow: Delay = { oneWayMillis: 300, jitterMillis: 0 };
+const slowMillisDefault = 300;
 const pollMillis = 250;
 /** Time to reload a page, after which its cuts end. */
 const leaseMillisDefault = 10_000;
+
+export interface StackLinksOptions {
+  readonly leaseMillis?: number;
+  /** Delay of slowed links in each direction. */
+  readonly slowMillis?: number;
+}
 
 /**
  * The links of a development stack, as the pages of the console change them. What a page changed is undone when all pages have been
@@ -28,12 +34,14 @@ export class StackLinks implements VisitorLinks {
   private inUse: string | null = null;
 
   private readonly leaseMillis: number;
+  private readonly slow: Delay;
 
   constructor(
     private readonly stack: DevStack,
-    { leaseMillis = leaseMillisDefault }: { readonly leaseMillis?: number } = {},
+    { leaseMillis = leaseMillisDefault, slowMillis = slowMillisDefault }: StackLinksOptions = {},
   ) {
     this.leaseMillis = leaseMillis;
+    this.slow = { oneWayMillis: slowMillis, jitterMillis: 0 };
     const names = stack.regions.map(({ region }) => region);
     this.pairs = names.flatMap((one, index) => names.slice(index + 1).map((other) => [one, other] as const));
   }
@@ -118,7 +126,7 @@ export class StackLinks implements VisitorLinks {
           }
         }
       });
-      for (const link of links) await link.setDelay(slow);
+      for (const link of links) await link.setDelay(this.slow);
     }
   }
 
