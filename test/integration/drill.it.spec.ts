@@ -1,0 +1,29 @@
+import { beforeAll, expect, it } from 'vitest';
+import { rehearse } from '@atoll/testing';
+import type shop from '../../apps/demo/tour/atoll.config.js';
+import forcedFailover from '../../drills/forced-failover.js';
+import { guarantees } from '../../drills/load/shop.js';
+import { build } from '../build.js';
+import { startAtollOnSharedKafka } from './shared-kafka.js';
+
+const millisMax = 300_000;
+
+beforeAll(build, millisMax);
+
+it(
+  'three regions lose no write and fail no request in the drill in which one of them dies',
+  async () => {
+    const { name, plan } = forcedFailover;
+    const progress: string[] = [];
+    await using atoll = await startAtollOnSharedKafka<typeof shop>({
+      config: plan.config,
+      onProgress: (line) => progress.push(line),
+    });
+    // Without the limits on pauses that the drill has: they depend on the machine.
+    const short = { ...plan, stepSeconds: 1, perSecond: 12, expect: { ...guarantees, failedRequests: 0 } };
+    const report = await rehearse({ name, plan: short }, atoll);
+    expect(report.failures, progress.slice(-20).join('\n')).toEqual([]);
+    expect(report.total.acknowledgedWrites).toBeGreaterThan(short.perSecond);
+  },
+  millisMax,
+);
