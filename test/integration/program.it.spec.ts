@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
-import { afterAll, afterEach, beforeAll, describe, expect, inject, it, vi } from 'vitest';
+import { beforeAll, describe, expect, inject, test, vi } from 'vitest';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import { CertificateAuthority } from '../api/certificate-authority.js';
 import { sendRequest } from '../api/http-client.js';
@@ -19,24 +19,7 @@ const cli = join(repositoryRoot, 'bin', 'atoll.js');
 const config = compiledModule('api/declaration.js');
 const buildMillisMax = 300_000;
 
-let database: OwnDatabase;
-let good: Record<string, string>;
-
-beforeAll(async () => {
-  await build();
-  const stack = inject('devStack');
-  database = await OwnDatabase.create(stack, 'us');
-  good = {
-    ATOLL_REGION: 'us',
-    ATOLL_POSTGRES_URL: database.url,
-    ATOLL_KAFKA: `us=${stack.regions[0]?.kafkaBrokers.join(',')}`,
-    ATOLL_HTTP: '127.0.0.1:0',
-    ATOLL_GRPC: `127.0.0.1:${await freePort()}`,
-    ATOLL_CONFIG: config,
-    ...keyEnvironment('us', createRegionKeys(['us'])),
-  };
-}, buildMillisMax);
-afterAll(() => database?.drop());
+beforeAll(build, buildMillisMax);
 
 /** The same declaration, with a counter in place of a register. */
 const changedDeclaration = `
@@ -46,28 +29,45 @@ const { cart, ...others } = declaration.entities;
 export default defineAtoll({ entities: { ...others, cart: entity({ fields: { ...cart.fields, coupon: counter() } }) } });
 `;
 
-const children: ChildProcess[] = [];
-afterEach(() => {
-  for (const child of children.splice(0)) child.kill('SIGKILL');
-});
-
 interface Started {
   readonly child: ChildProcess;
   readonly output: { out: string; err: string };
   readonly exited: Promise<number | null>;
 }
 
-function start(more: Readonly<Record<string, string>> = {}): Started {
-  const child = spawn(process.execPath, [program], {
-    env: { PATH: process.env.PATH, ...good, ...more },
-    cwd: '/',
-  });
-  children.push(child);
-  const output = { out: '', err: '' };
-  child.stdout?.setEncoding('utf8').on('data', (text: string) => (output.out += text));
-  child.stderr?.setEncoding('utf8').on('data', (text: string) => (output.err += text));
-  return { child, output, exited: once(child, 'exit').then(([code]) => code as number | null) };
-}
+/** Starts the program with settings that work, and with these in place of them. */
+type Start = (more?: Readonly<Record<string, string>>) => Started;
+
+/** Each test has its own database and port, so that all can run at the same time. */
+const it = test.extend<{ readonly grpcAddress: string; readonly start: Start }>({
+  grpcAddress: async ({}, use) => use(`127.0.0.1:${await freePort()}`),
+  async start({ grpcAddress }, use) {
+    const stack = inject('devStack');
+    const database = await OwnDatabase.create(stack, 'us');
+    const good = {
+      PATH: process.env.PATH,
+      NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE,
+      ATOLL_REGION: 'us',
+      ATOLL_POSTGRES_URL: database.url,
+      ATOLL_KAFKA: `us=${stack.regions[0]?.kafkaBrokers.join(',')}`,
+      ATOLL_HTTP: '127.0.0.1:0',
+      ATOLL_GRPC: grpcAddress,
+      ATOLL_CONFIG: config,
+      ...keyEnvironment('us', createRegionKeys(['us'])),
+    };
+    const children: ChildProcess[] = [];
+    await use((more) => {
+      const child = spawn(process.execPath, [program], { env: { ...good, ...more }, cwd: '/' });
+      children.push(child);
+      const output = { out: '', err: '' };
+      child.stdout.setEncoding('utf8').on('data', (text: string) => (output.out += text));
+      child.stderr.setEncoding('utf8').on('data', (text: string) => (output.err += text));
+      return { child, output, exited: once(child, 'close').then(([code]) => code as number | null) };
+    });
+    for (const child of children) child.kill('SIGKILL');
+    await database.drop();
+  },
+});
 
 async function readyLine({
   child,
@@ -81,8 +81,16 @@ async function readyLine({
   return JSON.parse(output.out) as never;
 }
 
-describe('a command of the CLI', () => {
-  it('writes its whole output into a pipe', async () => {
+async function expectRefusal({ output, exited }: Started, message: RegExp): Promise<void> {
+  expect(await exited).toBe(1);
+  const lastLine = output.err.split('\n').findLast((line) => line !== '' && !line.startsWith('{'));
+  expect(`${lastLine}\n`).toMatch(message);
+  expect(output.err).not.toMatch(/^\s+at /m);
+  expect(output.out).toBe('');
+}
+
+describe.concurrent('a command of the CLI', () => {
+  it('writes its whole output into a pipe', async ({ start }) => {
     const { http } = await readyLine(start());
     const text = 'x'.repeat(1_000_000);
     await sendRequest(http, { method: 'PATCH', url: '/v1/entities/record/1', body: `{"value":"${text}"}` });
@@ -92,11 +100,14 @@ describe('a command of the CLI', () => {
   });
 });
 
-describe('the program of a region', () => {
-  it('prints one line with its addresses when it is ready, and ends without an error on SIGTERM', async () => {
+describe.concurrent('the program of a region', () => {
+  it('prints one line with its addresses when it is ready, and ends without an error on SIGTERM', async ({
+    start,
+    grpcAddress,
+  }) => {
     const started = start();
     const { ready, http, grpc } = await readyLine(started);
-    expect([ready, grpc]).toEqual([true, good.ATOLL_GRPC]);
+    expect([ready, grpc]).toEqual([true, grpcAddress]);
     const written = await sendRequest(http, {
       method: 'PATCH',
       url: '/v1/entities/cart/1',
@@ -110,7 +121,7 @@ describe('the program of a region', () => {
       expect(JSON.parse(line)).toMatchObject({ region: 'us', level: expect.any(String) });
   });
 
-  it('keeps acknowledged writes when it is killed and restarted', async () => {
+  it('keeps acknowledged writes when it is killed and restarted', async ({ start }) => {
     const first = start();
     const before = await readyLine(first);
     await sendRequest(before.http, {
@@ -125,7 +136,7 @@ describe('the program of a region', () => {
     expect(body.value.coupon).toBe('KEPT');
   });
 
-  it('reads tokens again on SIGHUP, and keeps the old ones if the file is invalid', async () => {
+  it('reads tokens again on SIGHUP, and keeps the old ones if the file is invalid', async ({ start }) => {
     const folder = await mkdtemp(join(tmpdir(), 'atoll-tokens-'));
     const file = join(folder, 'tokens.yaml');
     const [oldToken, newToken] = ['an-old-token-of-the-shop', 'a-new-token-of-the-shop'];
@@ -159,7 +170,9 @@ describe('the program of a region', () => {
     }
   });
 
-  it('serves HTTPS to programs that trust its CA, and uses a replaced certificate after SIGHUP', async () => {
+  it('serves HTTPS to programs that trust its CA, and uses a replaced certificate after SIGHUP', async ({
+    start,
+  }) => {
     const folder = await mkdtemp(join(tmpdir(), 'atoll-tls-'));
     const authority = await CertificateAuthority.create();
     const files = {
@@ -205,7 +218,9 @@ describe('the program of a region', () => {
     }
   });
 
-  it('runs with the one file that `atoll build` makes of a declaration and its imports', async () => {
+  it('runs with the one file that `atoll build` makes of a declaration and its imports', async ({
+    start,
+  }) => {
     const folder = await mkdtemp(join(tmpdir(), 'atoll-build-'));
     try {
       const source = join(folder, 'source');
@@ -240,7 +255,7 @@ describe('the program of a region', () => {
     }
   });
 
-  it('rejects a declaration that is incompatible with stored events', async () => {
+  it('rejects a declaration that is incompatible with stored events', async ({ start }) => {
     const first = start();
     const { http } = await readyLine(first);
     await sendRequest(http, { method: 'PATCH', url: '/v1/entities/cart/3', body: '{"coupon":"A"}' });
@@ -261,21 +276,26 @@ describe('the program of a region', () => {
     }
   });
 
-  it.each([
+  it('exits with an error message for a number of shards or a region that differs from the database', async ({
+    start,
+  }) => {
+    const first = start();
+    await readyLine(first);
+    first.child.kill('SIGTERM');
+    await first.exited;
+    await expectRefusal(start({ ATOLL_SHARDS: '8' }), /16.*8|8.*16/);
+    const keys = keyEnvironment('eu', createRegionKeys(['eu']));
+    await expectRefusal(
+      start({ ATOLL_REGION: 'eu', ATOLL_KAFKA: 'eu=127.0.0.1:1', ...keys }),
+      /us.*eu|eu.*us/,
+    );
+  });
+
+  it.for<readonly [string, Readonly<Record<string, string>>, RegExp]>([
     [
       'an invalid setting',
       { ATOLL_SHARDS: 'many' },
       /^ATOLL_SHARDS: must be a whole number .*for example ATOLL_SHARDS=16\n$/,
-    ],
-    ['a number of shards that differs from the database', { ATOLL_SHARDS: '8' }, /16.*8|8.*16/],
-    [
-      'a region that differs from the database',
-      {
-        ATOLL_REGION: 'eu',
-        ATOLL_KAFKA: 'eu=127.0.0.1:1',
-        ...keyEnvironment('eu', createRegionKeys(['eu'])),
-      },
-      /us.*eu|eu.*us/,
     ],
     [
       'a missing declaration',
@@ -292,13 +312,7 @@ describe('the program of a region', () => {
       { ATOLL_HTTP: '0.0.0.0:0' },
       /^ATOLL_HTTP=0\.0\.0\.0:0 is not a loopback address, and there are no access tokens/,
     ],
-  ])('exits with an error message for %s', async (_problem, settings, message) => {
-    const { output, exited } = start(settings as Record<string, string>);
-    expect(await exited).toBe(1);
-    expect(output.err.split('\n').findLast((line) => line !== '' && !line.startsWith('{')) + '\n').toMatch(
-      message,
-    );
-    expect(output.err).not.toMatch(/^\s+at /m);
-    expect(output.out).toBe('');
+  ])('exits with an error message for %s', async ([, settings, message], { start }) => {
+    await expectRefusal(start(settings), message);
   });
 });
