@@ -4,6 +4,7 @@ import {
   TransportUnavailable,
   type OutgoingRecord,
   type Subscription,
+  type Transport,
 } from '@atoll/engine/ports/transport.js';
 import { Receiver, Writer, type TransportHarness } from './transport-harness.js';
 
@@ -312,13 +313,26 @@ function reportsBacklog(test: TransportTest): void {
 }
 
 function survivesClusterCrashes(test: TransportTest): void {
+  /** Resolves with 'written', or with the error. */
+  const writeControlRecord = (local: Transport): Promise<unknown> =>
+    test.harness.run(
+      local
+        .writeControlRecord('process', new TextEncoder().encode('value'), new TextEncoder().encode('proof'))
+        .then(
+          () => 'written',
+          (error: unknown) => error,
+        ),
+    );
+
   it('fails while the cluster is down and recovers after its restart', async () => {
     const { harness } = test;
+    const local = harness.transport(harness.reader);
     const receiver = new Receiver();
     const reading = harness.transport(harness.reader);
     await harness.run(reading.subscribe([], receiver.deliver));
     const [one] = test.writers();
     await one.publish(one.createRecords(2));
+    expect(await writeControlRecord(local)).toBe('written');
     expect(reading.isConnected()).toBe(true);
 
     await harness.crash();
@@ -326,9 +340,11 @@ function survivesClusterCrashes(test: TransportTest): void {
       one.transport.publish(harness.reader, 0, one.createRecords(1)).catch((cause: unknown) => cause),
     );
     expect(error).toBeInstanceOf(TransportUnavailable);
+    expect(await writeControlRecord(local)).toBeInstanceOf(TransportUnavailable);
     await harness.until(() => !reading.isConnected(), 'the reader detects the crash');
 
     await harness.restart();
+    while ((await writeControlRecord(local)) !== 'written') await harness.run(harness.retryPause());
     await harness.run(publishUntilAcknowledged(harness, one, one.createRecords(3), 0));
     await test.untilAllOf(receiver, one);
     expect(reading.isConnected()).toBe(true);
@@ -337,21 +353,7 @@ function survivesClusterCrashes(test: TransportTest): void {
   it('writes control records, which subscriptions do not deliver', async () => {
     const { harness } = test;
     const receiver = await test.receiver();
-    const local = harness.transport(harness.reader);
-    const write = (): Promise<unknown> =>
-      harness.run(
-        local
-          .writeControlRecord('process', new TextEncoder().encode('value'), new TextEncoder().encode('proof'))
-          .then(
-            () => 'written',
-            (error: unknown) => error,
-          ),
-      );
-    expect(await write()).toBe('written');
-    await harness.crash();
-    expect(await write()).toBeInstanceOf(TransportUnavailable);
-    await harness.restart();
-    while ((await write()) !== 'written') await harness.run(harness.retryPause());
+    expect(await writeControlRecord(harness.transport(harness.reader))).toBe('written');
     const [one] = test.writers();
     await harness.run(publishUntilAcknowledged(harness, one, one.createRecords(1), 0));
     await test.untilAllOf(receiver, one);
