@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { sized } from '../scenario-size.js';
 import { simulateEscrow } from './world/escrow-run.js';
 
-const seeds = Math.min(sized({ short: 10, full: 100 }), Number(process.env.ATOLL_SIM_SEEDS ?? Infinity));
+const seeds = sized({ short: 10, full: 100 });
 
 it('INV-12: never spends revoked escrow twice and never discards an acknowledged change', async () => {
   const total = { acknowledged: 0, discarded: 0, revoked: 0, lapsed: 0 };

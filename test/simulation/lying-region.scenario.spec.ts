@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { sized } from '../scenario-size.js';
 import { simulate } from './world/simulation.js';
 
-const seeds = Math.min(sized({ short: 4, full: 30 }), Number(process.env.ATOLL_SIM_SEEDS ?? Infinity));
+const seeds = sized({ short: 4, full: 30 });
 
 it('no region stores what another one invented in the name of a third, and all converge', async () => {
   const total = { forgedEvents: 0, falseClaims: 0, malformedMessages: 0 };

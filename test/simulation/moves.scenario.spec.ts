@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { sized } from '../scenario-size.js';
 import { simulateMoves } from './world/type-move-run.js';
 
-const seeds = Math.min(sized({ short: 12, full: 100 }), Number(process.env.ATOLL_SIM_SEEDS ?? Infinity));
+const seeds = sized({ short: 12, full: 100 });
 
 it('INV-11: loses, repeats or hides no acknowledged change while a type moves between strong and eventual', async () => {
   const total = {

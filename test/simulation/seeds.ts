@@ -31,9 +31,6 @@ const mustHappen: readonly (keyof SimulationCounts)[] = [
   'writesAfterUnnoticedRestore',
 ];
 
-/** Lower number of seeds, for runs that check whether a planted bug is caught. */
-const countMax = Number(process.env.ATOLL_SIM_SEEDS ?? Infinity);
-
 const commandsMin = 300;
 const faultsMin = 8;
 const faultKindsMin = 5;
@@ -53,8 +50,7 @@ async function withoutStacks<T>(run: () => Promise<T>): Promise<T> {
  * Runs the seeds one after another, prints the totals, and fails if an invariant was violated or a required
  * situation never occurred.
  */
-export async function runSeeds(first: number, suiteCount: number): Promise<void> {
-  const count = Math.min(suiteCount, countMax);
+export async function runSeeds(first: number, count: number): Promise<void> {
   const total = new Map<keyof SimulationCounts, number>();
   const broken: string[] = [];
   for (let seed = first; seed < first + count; seed += 1) {

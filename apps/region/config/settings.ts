@@ -130,7 +130,7 @@ const keyTexts = z.union([
 const publicKeys = keyTexts.pipe(z.array(ed25519Key(readPublicKey)).min(1));
 const macKeys = keyTexts.pipe(z.array(macKey).min(1).max(2, 'must be one key, or two during a rotation'));
 
-export const tokenList = z
+const tokenList = z
   .array(
     z.strictObject({
       token: z

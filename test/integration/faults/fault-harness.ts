@@ -23,7 +23,7 @@ import { until } from '../until.js';
 type Environment = Readonly<Record<string, string>>;
 
 /** What a region process reads when it starts. */
-export interface RegionSettings {
+interface RegionSettings {
   /** Path of the compiled declaration. Default: `test/integration/faults/declaration.ts`. */
   readonly declaration?: string;
   /** The regions that replicate with each other. Default: all regions of the harness. */
