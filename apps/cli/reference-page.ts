@@ -21,6 +21,12 @@ atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --to
 | \`--region <name>\` | the region that gets the request | the first region |
 | \`--port-base <port>\` | first port of the development stack | \`${portBaseDefault}\` |
 
+## While you develop
+
+\`atoll dev\` watches the declaration, and the files that it imports from outside \`node_modules\`. After a change it restarts the regions, and keeps the data and the state of the links. A killed region gets the change when it is started. If the declaration does not load, or [cannot read the stored events](deploys.md), the program says why, and the regions keep the earlier one.
+
+With \`--inspect eu\`, a debugger for Node can attach to eu at \`127.0.0.1:${portBaseDefault + 70}\`, also after a restart. Further processes of eu have the next ports. Breakpoints work in the sources of the declaration, such as a schema or a custom policy. Every user of the machine can attach, and can then run code as you.
+
 ## Values
 
 A value on the command line has the type that its field declares. For text, \`--set title=2024\` sends "2024"; for a number, \`--set price=12.5\` sends 12.5. A field without a schema takes JSON, and anything else as text. Elements of sets are text unless the set declares their type: \`addWinsSet(z.int())\`. A value in double quotes is always a string: \`--set 'note="36"'\`.

@@ -56,6 +56,10 @@ describe('a wrong argument', () => {
     [['doctor', '--regions', 'us,us'], /a region is named twice/],
     [['doctor', '--regions', ''], /is not a region name/],
     [['dev', '--config', declaration, '--regions', 'us,us'], /a region is named twice/],
+    [
+      ['dev', '--config', declaration, '--inspect', 'mars'],
+      /there is no region mars to inspect; the regions are us, eu, ap/,
+    ],
     [['build', declaration, '--out', declaration], /--out must name another file/],
     [
       ['dev', '--persist', '/proc/atoll/data'],

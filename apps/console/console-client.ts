@@ -19,6 +19,7 @@ import type {
   RegionChange,
   RegionContact,
 } from '@atoll/cli/console/console-api.js';
+import { openChanges } from './open-changes.js';
 
 /** The server of these pages or a region refused a request, or did not respond. */
 export class RequestFailed extends Error {
@@ -218,7 +219,7 @@ export function followChanges(
   listener: ChangesListener,
 ): () => void {
   const query = new URLSearchParams(entities.map(({ type, id }) => ['entity', `${type}/${id}`]));
-  const source = new EventSource(`/api/changes?${query.toString()}`);
+  const source = openChanges(query);
   const on = <Data>(event: string, handle: (data: Data) => void): void =>
     source.addEventListener(event, ({ data }: MessageEvent<string>) => handle(parseJson(data) as Data));
   on('region', listener.onContact);
@@ -235,6 +236,6 @@ export function followChanges(
  * connects them again. `followChanges` keeps them too.
  */
 export function keepLinks(): () => void {
-  const source = new EventSource('/api/changes');
+  const source = openChanges();
   return () => source.close();
 }

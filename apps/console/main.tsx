@@ -10,6 +10,7 @@ import { EntitiesPage } from './entities/entities-page.js';
 import { formatCount } from './format.js';
 import { KeysDialog } from './keys-dialog.js';
 import { Link, path, segmentsOf } from './navigation.js';
+import { typesRevision } from './open-changes.js';
 import { PlayPage } from './play/play-page.js';
 import { RegionsPage } from './regions/regions-page.js';
 
@@ -33,10 +34,14 @@ function Console() {
   const problem = useSignal<string | undefined>(undefined);
   useEffect(() => {
     readKnown().then(
-      (found) => (known.value = found),
+      (found) => {
+        // The pages keep their state while `regions` is the same object.
+        known.value = { ...(known.value ?? found), types: found.types };
+        problem.value = undefined;
+      },
       (error: Error) => (problem.value = error.message),
     );
-  }, []);
+  }, [typesRevision.value]);
   const regions = known.value?.regions;
   const counts = useMemo(() => regions && new ConflictCounts(regions), [regions]);
   useEffect(() => () => counts?.close(), [counts]);
@@ -120,7 +125,7 @@ function Page({ types, role, isDevelopment, regions, processes, pid, counts, pag
     return <RegionsPage regions={regions} processes={processes} pid={pid} canOperate={role === 'admin'} />;
   if (page === 'entities')
     return <EntitiesPage types={types} regions={regions} id={id} canWrite={canWrite} type={part} />;
-  return <PlayPage types={types} regions={regions} path={part} />;
+  return <PlayPage key={JSON.stringify(types)} types={types} regions={regions} path={part} />;
 }
 
 /** Instead of a page that the access token may not read. */

@@ -1,12 +1,12 @@
 import type { ProgramOptions } from '@atoll/cli/program.js';
 import { addHistoryExport } from './history-export.js';
-import { tourDeclaration } from './programs.js';
+import { tourDeclarationSource } from './programs.js';
 import { addTourCommand } from './tour/tour-command.js';
 
 /** The program of the repository: `atoll` with the tour and the export of histories. */
 export const programOptions: ProgramOptions = {
   name: 'node bin/atoll.js',
-  defaultDeclaration: tourDeclaration,
+  defaultDeclaration: tourDeclarationSource,
   addCommands(program, invocation) {
     addTourCommand(program, invocation);
     addHistoryExport(program, invocation);

@@ -10,3 +10,6 @@ export function projectRoot(): string {
 
 /** The compiled declaration of the tour's entity types. */
 export const tourDeclaration = join(packageDirectory, 'dist', 'tour', 'atoll.config.js');
+
+/** Its source, for `dev` and the tour: they take each change of it. */
+export const tourDeclarationSource = join(packageDirectory, 'tour', 'atoll.config.ts');

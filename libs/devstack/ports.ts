@@ -78,6 +78,11 @@ export function planPorts(regions: readonly string[], base: number): PortPlan {
   };
 }
 
+/** The port for a debugger of the process `index` (from 0) of the inspected region. There is room for 30. */
+export function inspectorPort(base: number, index: number): number {
+  return base + 70 + index;
+}
+
 /** Whether no process listens on this port of 127.0.0.1. */
 export function isFree(port: number): Promise<boolean> {
   const { promise, resolve } = Promise.withResolvers<boolean>();

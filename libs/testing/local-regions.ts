@@ -59,7 +59,7 @@ type Program = ChildProcessByStdio<Writable, Readable, Readable>;
 
 function startProgram({ config, regions, latency, standbys }: LocalSettings): Program {
   const { file, args, env } = atollProgram([
-    ...['--output', 'json', 'dev', '--until-stdin-ends'],
+    ...['--output', 'json', 'dev', '--until-stdin-ends', '--no-watch'],
     ...['--config', config, '--regions', regions.join(), '--latency', latency, '--port-base', '0'],
     ...['--standbys', standbys],
   ]);

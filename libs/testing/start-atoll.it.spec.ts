@@ -20,8 +20,10 @@ const stackOf = (url: string): DevStack => findStack(Number(new URL(url).port) -
 
 describe('regions of a test', () => {
   let atoll: TestAtoll<typeof declaration, 'us' | 'eu'>;
+  const progress: string[] = [];
   beforeAll(async () => {
-    atoll = await startAtoll({ config, regions: ['us', 'eu'], standbys: 'synchronous' });
+    const onProgress = (line: string) => void progress.push(line);
+    atoll = await startAtoll({ config, regions: ['us', 'eu'], standbys: 'synchronous', onProgress });
   }, startMillisMax);
   afterAll(() => atoll?.stop());
 
@@ -90,6 +92,11 @@ describe('regions of a test', () => {
       expect((await views())[0]).toBe(Number(before[0]) + 10_000);
     }, startMillisMax);
     await expect(atoll.failOver('us')).rejects.toThrow('Postgres of us has no standby any more');
+  });
+
+  it('do not watch the declaration', () => {
+    expect(progress.join('\n')).toContain('Everything runs until');
+    expect(progress.join('\n')).not.toContain('Watching');
   });
 
   it('refuse a region that does not exist', async () => {

@@ -53,6 +53,8 @@ export function addDevOptions(command: Command): Command {
         .default('none')
         .choices(['none', 'synchronous', 'asynchronous']),
     )
+    .option('--inspect <region>', 'let a debugger attach to this region, at 127.0.0.1 and the port base + 70')
+    .option('--no-watch', 'keep the first declaration; default: restart the regions when it changes')
     .option('--until-stdin-ends', 'also stop when standard input ends; for programs that start this one')
     .option('--once', 'stop when everything is done, instead of running until Ctrl-C');
 }

@@ -6,7 +6,7 @@ import type { Notice } from '@atoll/api/types.js';
  * - `GET info`: `ConsoleInfo`
  * - `regions/<region>/v1/…`: the same request to that region
  * - `GET changes?entity=<type>/<id>&…`: server-sent events `region` (`RegionContact`), `change` (`RegionChange`) and, with a
- *   development stack, `links` (`LinksState`)
+ *   development stack, `links` (`LinksState`) and `types` (`TypesChange`)
  * - `POST links`: `LinksChange`, only with a development stack
  */
 export interface ConsoleInfo {
@@ -40,6 +40,12 @@ export interface RegionContact {
 export interface RegionChange {
   readonly region: string;
   readonly notice: Notice;
+}
+
+/** The regions have started with a changed declaration. */
+export interface TypesChange {
+  /** Number of changes since the start of the stack. */
+  readonly revision: number;
 }
 
 export type RegionPair = readonly [string, string];

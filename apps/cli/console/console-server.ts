@@ -1,4 +1,4 @@
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
@@ -11,7 +11,7 @@ import { connectHttp, type HttpCall, type HttpConnection } from '@atoll/client/i
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { checkKey } from './check-key.js';
 import { findForeignOrigin } from './check-request.js';
-import type { ConsoleInfo, LinksChange, LinksState, ProcessAddresses } from './console-api.js';
+import type { ConsoleInfo, LinksChange, LinksState, ProcessAddresses, TypesChange } from './console-api.js';
 import { followRegions } from './follow-regions.js';
 
 /** A region whose requests the console forwards. */
@@ -44,6 +44,8 @@ export interface ConsoleOptions {
 
 export interface ConsoleServer {
   readonly url: string;
+  /** Makes the open pages read the entity types again. */
+  readonly typesChanged: () => void;
   close(): Promise<void>;
 }
 
@@ -96,6 +98,7 @@ export async function serveConsole(options: ConsoleOptions): Promise<ConsoleServ
   const { port } = server.address() as AddressInfo;
   return {
     url: `http://127.0.0.1:${port}`,
+    typesChanged: () => requests.typesChanged(),
     async close() {
       requests.close();
       server.closeAllConnections();
@@ -119,6 +122,8 @@ class Refusal extends Error {
 class ConsoleRequests {
   private readonly connections: ReadonlyMap<string, HttpConnection>;
   private readonly clients: readonly RegionClient[];
+  private readonly events = new EventEmitter<{ types: [] }>().setMaxListeners(0);
+  private typesRevision = 0;
 
   constructor(private readonly options: ConsoleOptions) {
     const { regions } = options;
@@ -128,6 +133,11 @@ class ConsoleRequests {
     this.clients = regions.map(({ region, url, token }) =>
       createRegionClient({ region, url, ...(token === undefined ? {} : { token }) }),
     );
+  }
+
+  typesChanged(): void {
+    this.typesRevision += 1;
+    this.events.emit('types');
   }
 
   close(): void {
@@ -225,6 +235,10 @@ class ConsoleRequests {
     };
     const heartbeat = setInterval(() => response.write(': idle\n\n'), feedHeartbeatMillis);
     const unwatch = this.options.links?.watch((state) => send('links', state));
+    const sendTypes = (): void => send('types', { revision: this.typesRevision } satisfies TypesChange);
+    // The page may have missed a change between two connections.
+    if (this.typesRevision > 0) sendTypes();
+    this.events.on('types', sendTypes);
     try {
       await followRegions(
         this.clients,
@@ -238,6 +252,7 @@ class ConsoleRequests {
     } finally {
       clearInterval(heartbeat);
       unwatch?.();
+      this.events.off('types', sendTypes);
       response.end();
     }
   }

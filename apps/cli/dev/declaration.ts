@@ -1,18 +1,26 @@
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
-import type { OutputChunk } from 'rolldown';
+import type { OutputChunk, Plugin } from 'rolldown';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
 import { importDeclaration, schemaPackage } from '@atoll/region/config/import-declaration.js';
 import { checkCustomPolicies, isAtoll } from '@atoll/schema/internal';
 import { usage } from '../terminal/exit.js';
+import type { SourceFiles } from './source-files.js';
 
 export interface Declaration {
   readonly types: readonly EntityType[];
   /** The text of one JavaScript module, with everything that the declaration imports but `@atoll/schema`. */
   readonly module: string;
+}
+
+export interface LoadOptions {
+  /** The module is not minified, and has a source map. */
+  readonly forDebugger?: boolean;
+  /** Gets the files that are read, also if the declaration does not load. */
+  readonly files?: SourceFiles;
 }
 
 /** The names of the declared types, for people. */
@@ -48,37 +56,58 @@ export function findDeclaration(given: string | undefined): string | undefined {
  *
  * @throws CommandFailed (usage) with the file, the line and the cause
  */
-export async function loadDeclaration(path: string): Promise<Declaration> {
+export async function loadDeclaration(path: string, options: LoadOptions = {}): Promise<Declaration> {
+  options.files?.add(path);
   if (!existsSync(path)) throw usage(`the declaration ${path} does not exist`);
   const directory = makeTemporaryDirectory('atoll-declaration-');
   const file = join(directory, 'atoll.config.mjs');
   let sources: readonly string[] = [];
   try {
-    const [withSourceMap, module] = await bundle(path, file);
+    const [withSourceMap, module] = await bundle(path, file, options);
     sources = withSourceMap.moduleIds;
     return { types: typesOf(await importDeclaration(file)), module: module.code };
   } catch (error) {
+    if (options.files && errorsOfBundler(error)?.some(({ code }) => code === 'UNRESOLVED_IMPORT'))
+      options.files.lacksImport = true;
     throw usage(`the declaration ${path} does not load: ${describeCause(error, sources)}`);
   } finally {
     await rm(directory, { recursive: true });
   }
 }
 
-/** Writes the bundle to a file, with a source map. Returns it, and the same without a source map. */
-async function bundle(path: string, file: string): Promise<readonly [OutputChunk, OutputChunk]> {
+/** Writes the bundle to a file, with a source map. Returns it, and the bundle for the regions. */
+async function bundle(
+  path: string,
+  file: string,
+  { forDebugger = false, files }: LoadOptions,
+): Promise<readonly [OutputChunk, OutputChunk]> {
   const { rolldown } = await import('rolldown');
   await using build = await rolldown({
     input: path,
     platform: 'node',
     external: schemaPackage,
+    plugins: files === undefined ? [] : [recordFiles(files)],
     // By default, only a relative import that is missing is an error.
     onLog: (level, log, handle) => handle(log.code === 'UNRESOLVED_IMPORT' ? 'error' : level, log),
   });
   // `kubectl apply` refuses a ConfigMap above 256 KiB.
-  const options = { codeSplitting: false, minify: true };
-  const written = await build.write({ ...options, file, sourcemap: 'inline' });
-  const { output } = await build.generate(options);
+  const options = { codeSplitting: false, minify: !forDebugger };
+  const written = await build.write({
+    ...options,
+    file,
+    sourcemap: 'inline',
+    // The regions load the module from another directory.
+    sourcemapPathTransform: (source) => resolve(dirname(file), source),
+  });
+  const { output } = forDebugger ? written : await build.generate(options);
   return [written.output[0], output[0]];
+}
+
+function recordFiles(files: SourceFiles): Plugin {
+  return {
+    name: 'record-files',
+    load: { filter: { id: { exclude: /\/node_modules\// } }, handler: (id) => files.add(id) },
+  };
 }
 
 function typesOf({ default: declared }: { readonly default?: unknown }): readonly EntityType[] {
@@ -91,13 +120,18 @@ function typesOf({ default: declared }: { readonly default?: unknown }): readonl
 
 /** What the bundler adds to an error. */
 interface SourceError extends Error {
+  readonly code?: string;
   readonly loc?: { readonly file?: string; readonly line: number };
+}
+
+function errorsOfBundler(error: unknown): readonly SourceError[] | undefined {
+  return error instanceof Error ? (error as { readonly errors?: readonly SourceError[] }).errors : undefined;
 }
 
 /** The message of an error, with its place if the stack names one of the sources. */
 export function describeCause(error: unknown, sources: readonly string[]): string {
   if (!(error instanceof Error)) return String(error);
-  const { errors } = error as { readonly errors?: readonly SourceError[] };
+  const errors = errorsOfBundler(error);
   if (errors !== undefined) return errors.map(describeSourceError).join('; ');
   // The program runs with source maps. The stack of a syntax error begins with its place.
   const places = (error.stack ?? '').matchAll(

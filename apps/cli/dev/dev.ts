@@ -13,8 +13,10 @@ import { exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import { loadDeclaration, requireDeclaration } from './declaration.js';
 import { regionProgram } from './programs.js';
+import { SourceFiles } from './source-files.js';
 import { suggestChange } from './suggestions.js';
 import { StackLinks } from './visitor-links.js';
+import { watchDeclaration } from './watch-declaration.js';
 
 /** The flags of `addDevOptions`. */
 export interface DevFlags {
@@ -25,6 +27,8 @@ export interface DevFlags {
   readonly processes: number;
   readonly standbys: Standbys;
   readonly config?: string;
+  readonly inspect?: string;
+  readonly watch: boolean;
   readonly untilStdinEnds?: boolean;
   readonly once?: boolean;
 }
@@ -57,7 +61,10 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   }
   // Wrong arguments are reported before anything is started.
   const persist = flags.persist === undefined ? {} : { persist: persistDirectory(flags.persist) };
-  const declaration = await loadDeclaration(requireDeclaration(flags.config ?? context.defaultDeclaration));
+  const path = requireDeclaration(flags.config ?? context.defaultDeclaration);
+  const files = new SourceFiles();
+  const forDebugger = flags.inspect !== undefined;
+  const declaration = await loadDeclaration(path, { files, forDebugger });
 
   if (flags.untilStdinEnds === true) stopWhenInputEnds();
   // With free ports, the command is known only after the start.
@@ -74,6 +81,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
     standbys: flags.standbys,
     program: regionProgram,
     declaration: declaration.module,
+    inspect: flags.inspect,
     onStep: print,
   });
   const regions: DevRegions = { ...running, clients: connect(running) };
@@ -96,10 +104,26 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
     const show = (): void => showAddresses(addresses, output);
     if (onReady === undefined) output.answer(addresses, show);
     else show();
+    if (flags.watch && flags.once !== true) {
+      void watchDeclaration({
+        path,
+        forDebugger,
+        first: { declaration, files },
+        regions,
+        persist: persist.persist,
+        output,
+        onRestarted: page.typesChanged,
+      });
+    }
     if (context.askBefore !== undefined && flags.once !== true) await askForEnter(context.askBefore, output);
     const release =
       onReady && (await links.reserve('The tour runs in the terminal, and cuts the links itself.'));
-    const passed = (await onReady?.(regions, startSeconds)) ?? true;
+    const passed = await onReady?.(regions, startSeconds).catch((error: unknown) => {
+      if (flags.once === true || regions.stopping.aborted) throw error;
+      // A breakpoint or a changed declaration interrupts the tour. The regions continue.
+      output.warn(`\nThe tour has ended early: ${String(error)}`);
+      return false;
+    });
     await release?.();
     if (flags.once !== true) {
       const names = running.stack.regions.map(({ region }) => region);
@@ -108,7 +132,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       await new Promise(() => undefined);
     }
     await page.close();
-    return passed ? exitCodes.ok : exitCodes.failedCheck;
+    return passed === false ? exitCodes.failedCheck : exitCodes.ok;
   } finally {
     for (const client of regions.clients) client.close();
     await running.stop();
@@ -165,9 +189,9 @@ interface Addresses {
 
 function addressesOf({ stack, processes }: DevRegions, console: string): Addresses {
   const { portBase, logDirectory } = stack.descriptor;
-  const regions = processes.map(({ region, name, httpUrl, grpcAddress }) => {
+  const regions = processes.map(({ region, name, httpUrl, grpcAddress, inspector }) => {
     const { postgresUrl, kafkaBrokers } = stack.region(region);
-    return { region, name, httpUrl, grpcAddress, postgresUrl, kafkaBrokers: kafkaBrokers.join() };
+    return { region, name, httpUrl, grpcAddress, inspector, postgresUrl, kafkaBrokers: kafkaBrokers.join() };
   });
   return { portBase, regions, console, logDirectory };
 }
@@ -183,6 +207,9 @@ function showAddresses({ regions, console, logDirectory }: Addresses, output: Ou
   output.say(`\nPlay  ${console}  cut the links between the regions, and see what becomes of the data`);
   output.say(`API   ${regions[0]?.httpUrl ?? ''}/docs`);
   output.say(`logs  ${logDirectory}`);
+  for (const { name, inspector } of regions) {
+    if (inspector !== undefined) output.say(`debug ${inspector}  attach a debugger for Node to ${name}`);
+  }
 }
 
 function showSuggestions(

@@ -1,6 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
+import { keepLinks } from '../console-client.js';
 import { go, Link } from '../navigation.js';
 import { Diagram } from './diagram.js';
 import { formatDelay, LinkLine } from './link-line.js';
@@ -35,6 +36,8 @@ export function PlayPage({ types, regions, path }: PlayPageProps) {
         : (named(path) ?? named(firstSituation) ?? situations[0] ?? (first && ownEntity(first))),
     [path],
   );
+  // Without a story, no other connection reports a changed declaration.
+  useEffect(() => (situation === undefined ? keepLinks() : undefined), [situation]);
   if (situation === undefined || regions.length < 2) {
     return (
       <main class="narrow">

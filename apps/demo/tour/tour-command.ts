@@ -5,7 +5,7 @@ import { addDevOptions } from '@atoll/cli/commands/dev.js';
 import { readCount, type Invocation } from '@atoll/cli/commands/invocation.js';
 import type { DevFlags } from '@atoll/cli/dev/dev.js';
 import { usage } from '@atoll/cli/terminal/exit.js';
-import { tourDeclaration } from '../programs.js';
+import { tourDeclarationSource } from '../programs.js';
 import { documentFileDefault, retailFileDefault } from './tour-files.js';
 
 interface TourFlags extends DevFlags {
@@ -59,7 +59,7 @@ export function addTourCommand(program: Command, invocation: Invocation): void {
         return runDev(flags, {
           output,
           programName: invocation.programName,
-          defaultDeclaration: tourDeclaration,
+          defaultDeclaration: tourDeclarationSource,
           askBefore:
             flags.report === undefined
               ? 'Press Enter for a tour in the terminal: real data, cut links, and a check of every region.'

@@ -1,4 +1,4 @@
-import type { ClientBase } from 'pg';
+import pg, { type ClientBase } from 'pg';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import {
@@ -11,6 +11,8 @@ import {
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { DatabaseRefused } from './failures.js';
 
+const connectMillisMax = 10_000;
+
 /**
  * Checks that the declared types can read all stored events, then adds them to the stored descriptions. Fields and types that are no
  * longer declared stay stored. Call it in the transaction that migrates.
@@ -19,20 +21,42 @@ import { DatabaseRefused } from './failures.js';
  */
 export async function declareTypes(client: ClientBase, types: EntityTypes): Promise<void> {
   const stored = await lockTypes(client);
-  const conflicts: string[] = [];
-  for (const [name, before] of stored) {
-    const type = types.get(name);
-    for (const { field, detail } of findIncompatibilities(before, type && describeType(type)))
-      if (await isStored(client, name, field)) conflicts.push(`  ${detail}`);
-  }
-  if (conflicts.length > 0)
+  const unreadable = await findUnreadable(client, stored.values(), types);
+  if (unreadable.length > 0)
     throw new DatabaseRefused(
-      `the declaration cannot read events that this region stores:\n${conflicts.join('\n')}`,
+      `the declaration cannot read events that this region stores:\n  ${unreadable.join('\n  ')}`,
     );
   for (const type of types.values()) {
     const now = describeType(type);
     await store(client, declareType(stored.get(type.name) ?? now, now));
   }
+}
+
+/** The incompatible changes for which `declareTypes` would refuse these types. Changes nothing, so the region can run meanwhile. */
+export async function checkTypes(url: string, types: EntityTypes): Promise<readonly string[]> {
+  const client = new pg.Client({ connectionString: url, connectionTimeoutMillis: connectMillisMax });
+  // The query fails too. Without a listener, the error would end the process.
+  client.on('error', () => undefined);
+  await client.connect();
+  try {
+    return await findUnreadable(client, await readTypes(client), types);
+  } finally {
+    await client.end();
+  }
+}
+
+async function findUnreadable(
+  client: ClientBase,
+  stored: Iterable<TypeDescription>,
+  types: EntityTypes,
+): Promise<readonly string[]> {
+  const details: string[] = [];
+  for (const before of stored) {
+    const type = types.get(before.name);
+    for (const { field, detail } of findIncompatibilities(before, type && describeType(type)))
+      if (await isStored(client, before.name, field)) details.push(detail);
+  }
+  return details;
 }
 
 /** See `EventLog.learnTypes`. */

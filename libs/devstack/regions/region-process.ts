@@ -14,6 +14,8 @@ export interface RegionAddress {
   readonly name: string;
   readonly httpUrl: string;
   readonly grpcAddress: string;
+  /** `host:port` at which a debugger can attach, if the region is inspected. */
+  readonly inspector?: string | undefined;
 }
 
 /** A running region process, a child of this process. */
@@ -42,7 +44,10 @@ export interface RegionProcessOptions extends RegionProcessSettings {
   /** Path of the compiled program of a region process. */
   readonly program: string;
   readonly logFile: string;
-  readonly readyMillisMax: number;
+  /** `undefined`: no limit. */
+  readonly readyMillisMax: number | undefined;
+  /** `host:port` at which the process listens for a debugger. */
+  readonly inspector?: string | undefined;
   /** Does not wait: for a process that may never become ready. */
   readonly returnsAtOnce?: boolean;
 }
@@ -56,8 +61,9 @@ export interface RegionProcessOptions extends RegionProcessSettings {
  * @throws DevStackError `start_failed` with the end of the process's log
  */
 export async function startRegionProcess(options: RegionProcessOptions): Promise<RegionProcess> {
+  const nodeOptions = options.inspector === undefined ? [] : [`--inspect=${options.inspector}`];
   const log = openSync(options.logFile, 'a', 0o600);
-  const child = spawn(process.execPath, [options.program], {
+  const child = spawn(process.execPath, [...nodeOptions, options.program], {
     cwd: dirname(options.stack.descriptor.controlSocket),
     detached: true, // Ctrl-C in the terminal reaches only the parent, which stops its children in order
     stdio: ['ignore', 'pipe', log],
@@ -115,20 +121,18 @@ async function waitUntilReady(
       if (isReadyLine(line)) resolve('ready');
     });
   }
-  const timeout = AbortSignal.timeout(options.readyMillisMax);
-  const { promise: late, resolve: giveUp } = Promise.withResolvers<'late'>();
-  timeout.addEventListener('abort', () => giveUp('late'), { once: true });
-  const outcome = await Promise.race([ready, late, ended.then(() => 'ended' as const)]);
+  const { readyMillisMax } = options;
+  const { promise: late, resolve: giveUp } = Promise.withResolvers<string>();
+  if (readyMillisMax !== undefined) {
+    setTimeout(giveUp, readyMillisMax, `was not ready after ${Math.round(readyMillisMax / 1000)} s`).unref();
+  }
+  const outcome = await Promise.race([ready, late, ended.then(() => 'exited while starting')]);
   if (outcome === 'ready') return;
   child.kill('SIGKILL');
   await ended;
-  const what =
-    outcome === 'late'
-      ? `was not ready after ${Math.round(options.readyMillisMax / 1000)} s`
-      : 'exited while starting';
   throw new DevStackError(
     'start_failed',
-    `region process ${options.name} ${what}. The end of its log:\n${endOfLog(options.logFile)}`,
+    `region process ${options.name} ${outcome}. The end of its log:\n${endOfLog(options.logFile)}`,
   );
 }
 

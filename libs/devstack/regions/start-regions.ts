@@ -1,7 +1,8 @@
-import { writeFileSync } from 'node:fs';
+import { renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Latency } from '../delay-matrix.js';
 import { DevStackError } from '../errors.js';
+import { inspectorPort, isFree } from '../ports.js';
 import { restartable, type Restartable } from '../processes/restartable.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
@@ -28,6 +29,8 @@ export interface RegionsOptions {
   readonly program: string;
   /** The text of the JavaScript module that declares the entity types. */
   readonly declaration: string;
+  /** The region whose processes listen for a debugger, on the loopback address. */
+  readonly inspect?: string | undefined;
   /** Further environment variables of the region processes. */
   readonly environment?: Readonly<Record<string, string>>;
   /** Called after each step with its duration; 0 for a note, also when a region process exits by itself. */
@@ -39,6 +42,15 @@ export interface RunningRegions {
   readonly stack: OwnedDevStack;
   /** In the order of the regions. */
   readonly processes: readonly RegionAddress[];
+  /** Aborted when a signal or `stop` begins to stop the regions. */
+  readonly stopping: AbortSignal;
+  /**
+   * Stops the region processes, and starts them with this declaration. Servers, data and links stay as they are. A killed region
+   * gets the declaration when it is started.
+   *
+   * @throws DevStackError `start_failed`, after all processes have started or failed
+   */
+  restartWith(declaration: string): Promise<void>;
   /** Stops all processes and removes their temporary data. May be called more than once. */
   stop(): Promise<void>;
 }
@@ -50,6 +62,8 @@ const graceMillis = 1_500;
 /** A process of a region, and how to start it again. */
 interface Service extends RegionAddress {
   readonly process: Restartable<RegionProcess>;
+  /** Stops the process in order. Its exit is not reported. */
+  stop(): Promise<void>;
 }
 
 /**
@@ -60,7 +74,13 @@ interface Service extends RegionAddress {
  * @throws DevStackError
  */
 export async function startRegions(options: RegionsOptions): Promise<RunningRegions> {
-  const { regions, latency, portBase, persist, standbys = 'none', onStep } = options;
+  const { regions, latency, portBase, persist, standbys = 'none', inspect, onStep } = options;
+  if (inspect !== undefined && !regions.includes(inspect)) {
+    throw new DevStackError(
+      'bad_option',
+      `there is no region ${inspect} to inspect; the regions are ${regions.join(', ')}`,
+    );
+  }
   const stack = await startStack({
     regions,
     latency,
@@ -91,22 +111,66 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
   }
   const stopServices = async (): Promise<void> => {
     stopping.abort();
-    await Promise.allSettled(processes.map(async (one) => one.running()?.stop(graceMillis)));
+    await Promise.allSettled(services.map((one) => one.stop()));
+  };
+  const killedRegions = new Set<string>();
+  const restartWith = async (declaration: string): Promise<void> => {
+    writeDeclaration(stack, declaration);
+    await Promise.allSettled(services.map((one) => one.stop()));
+    // A process that was starting may have read the earlier declaration.
+    await Promise.allSettled(processes.map((one) => one.kill()));
+    stopping.signal.throwIfAborted();
+    await startAll(services.filter(({ region }) => !killedRegions.has(region)));
   };
   try {
-    const results = await Promise.allSettled(processes.map((one) => one.start()));
-    for (const result of results) if (result.status === 'rejected') throw result.reason;
-    const closeControls = await serveRegionControls(stack, controlsOf(services));
+    await requireInspectorPorts(services);
+    writeDeclaration(stack, options.declaration);
+    await startAll(services);
+    const closeControls = await serveRegionControls(stack, controlsOf(services, killedRegions));
     let stopped: Promise<void> | undefined;
     const stop = async (): Promise<void> => {
       await Promise.all([closeControls(), stopServices()]);
       await stack.stop();
     };
-    return { stack, processes: services, stop: () => (stopped ??= stop()) };
+    return {
+      stack,
+      processes: services,
+      stopping: stopping.signal,
+      restartWith,
+      stop: () => (stopped ??= stop()),
+    };
   } catch (error) {
     await stopServices();
     throw error;
   }
+}
+
+async function startAll(services: readonly Service[]): Promise<void> {
+  const results = await Promise.allSettled(services.map(({ process }) => process.start()));
+  for (const result of results) if (result.status === 'rejected') throw result.reason;
+}
+
+/** With a port that is in use, Node would run the region without an inspector. */
+async function requireInspectorPorts(services: readonly Service[]): Promise<void> {
+  for (const { name, inspector } of services) {
+    const port = inspector?.split(':')[1];
+    if (port === undefined || (await isFree(Number(port)))) continue;
+    throw new DevStackError(
+      'port_in_use',
+      `port ${port} (the debugger of ${name}) is used by another program: stop it, or choose other ports with --port-base`,
+    );
+  }
+}
+
+function declarationPath({ descriptor }: OwnedDevStack): string {
+  return join(dirname(descriptor.logDirectory), 'atoll.config.mjs');
+}
+
+/** By a rename, because a process may read the file at this moment. */
+function writeDeclaration(stack: OwnedDevStack, text: string): void {
+  const path = declarationPath(stack);
+  writeFileSync(`${path}.new`, text);
+  renameSync(`${path}.new`, path);
 }
 
 /** @throws DevStackError `bad_option` if there are not enough ports */
@@ -115,14 +179,12 @@ function planServices(
   options: RegionsOptions,
   stopping: AbortSignal,
 ): readonly Service[] {
-  const { regions, persist, processesPerRegion, program, onStep } = options;
+  const { regions, persist, processesPerRegion, program, inspect, onStep } = options;
   const environment = {
     ...(options.standbys === 'synchronous' && { ATOLL_STANDBY: 'synchronous' }),
     ...options.environment,
   };
   const keys = regionKeysFor(regions, persist);
-  const declaration = join(dirname(stack.descriptor.logDirectory), 'atoll.config.mjs');
-  writeFileSync(declaration, options.declaration);
   const plan = (region: string, index: number): Service => {
     const ports = processPorts(stack, region, index);
     if (ports === undefined) {
@@ -133,6 +195,9 @@ function planServices(
     }
     const name = `${region}-${index + 1}`;
     const logFile = join(stack.descriptor.logDirectory, `${name}.log`);
+    const inspector =
+      region === inspect ? `127.0.0.1:${inspectorPort(stack.descriptor.portBase, index)}` : undefined;
+    let stopped: RegionProcess | undefined;
     const launch = async (): Promise<RegionProcess> => {
       const startedAt = performance.now();
       const started = await startRegionProcess({
@@ -140,10 +205,12 @@ function planServices(
         region,
         ports,
         keys,
-        declaration,
+        declaration: declarationPath(stack),
         name,
         program,
-        readyMillisMax,
+        // The start may rest at a breakpoint.
+        readyMillisMax: inspector === undefined ? readyMillisMax : undefined,
+        inspector,
         logFile,
         environment,
       });
@@ -152,25 +219,31 @@ function planServices(
       if (index === 0) await stack.serviceRuns(region, true);
       void started.ended.then(() => {
         if (index === 0) void stack.serviceRuns(region, false);
-        if (stopping.aborted) return;
+        if (stopping.aborted || started === stopped) return;
         onStep(`region process ${name} has exited; its log is ${logFile}`, 0);
         const failure = started.failure();
         if (failure !== undefined) onStep(`region process ${name} has failed with ${failure}`, 0);
       });
       return started;
     };
-    return { ...regionAddress(region, name, ports), process: restartable(launch) };
+    const process = restartable(launch);
+    const stop = async (): Promise<void> => {
+      stopped = process.running();
+      await stopped?.stop(graceMillis);
+    };
+    return { ...regionAddress(region, name, ports), inspector, process, stop };
   };
   return regions.flatMap((region) =>
     Array.from({ length: processesPerRegion }, (_, index) => plan(region, index)),
   );
 }
 
-function controlsOf(services: readonly Service[]): RegionControls {
+function controlsOf(services: readonly Service[], killedRegions: Set<string>): RegionControls {
   const processesOf = (region: string): readonly Restartable<RegionProcess>[] =>
     services.filter((one) => one.region === region).map(({ process }) => process);
   return {
     async kill(region) {
+      killedRegions.add(region);
       await Promise.all(processesOf(region).map((one) => one.kill()));
     },
     async pause(region) {
@@ -179,6 +252,7 @@ function controlsOf(services: readonly Service[]): RegionControls {
       for (const one of running) one.signal('SIGSTOP');
     },
     async start(region) {
+      killedRegions.delete(region);
       const processes = processesOf(region);
       for (const one of processes) one.running()?.signal('SIGCONT');
       await Promise.all(processes.map((one) => one.start()));
