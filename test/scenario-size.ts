@@ -1,5 +1,3 @@
-import { it } from 'vitest';
-
 /**
  * Suites named `*.scenario.spec.ts` have two sizes with the same tests. The full size, which `npm run test:scenarios` runs, only has
  * larger numbers: more entities, more faults, longer runs.
@@ -9,9 +7,4 @@ export const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 /** Picks the value for the size that runs. */
 export function sized<T>(values: { readonly short: T; readonly full: T }): T {
   return isFullSize ? values.full : values.short;
-}
-
-/** Declares a test that only the full size has. It is not skipped, because a skipped test fails `.ci/run`. */
-export function itInFullSize(name: string, test: () => Promise<void>, timeoutMillis?: number): void {
-  if (isFullSize) it(name, test, timeoutMillis);
 }

@@ -11,7 +11,7 @@ const pollMillis = 250;
 /** Time to reload a page, after which its cuts end. */
 const leaseMillisDefault = 10_000;
 
-export interface StackLinksOptions {
+interface StackLinksOptions {
   readonly leaseMillis?: number;
   /** Delay of slowed links in each direction. */
   readonly slowMillis?: number;
