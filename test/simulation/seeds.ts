@@ -31,6 +31,9 @@ const mustHappen: readonly (keyof SimulationCounts)[] = [
   'writesAfterUnnoticedRestore',
 ];
 
+/** With fewer seeds, the rarest of these situations may be missing by chance. */
+const seedsForAllSituations = 25;
+
 const commandsMin = 300;
 const faultsMin = 8;
 const faultKindsMin = 5;
@@ -70,5 +73,5 @@ export async function runSeeds(first: number, count: number): Promise<void> {
   const line = [...total].map(([name, value]) => `${name} ${value}`).join(', ');
   process.stdout.write(`simulated seeds ${first}–${first + count - 1}: ${line}\n`);
   expect(broken).toEqual([]);
-  expect(mustHappen.filter((name) => !total.get(name))).toEqual([]);
+  if (count >= seedsForAllSituations) expect(mustHappen.filter((name) => !total.get(name))).toEqual([]);
 }
