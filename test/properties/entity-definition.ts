@@ -7,7 +7,7 @@ import { compareDots, regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot
 import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 
 /** The events of one command. The canonical copy names it; the changes and the time of the latest copy count. */
@@ -15,8 +15,6 @@ export interface DefinedCommand {
   readonly canonical: Event;
   readonly latest: Event;
   readonly copies: readonly Event[];
-  /** The commands that it had seen, directly or through others. */
-  readonly causes: Set<DefinedCommand>;
 }
 
 /** Groups events by command and chooses the canonical event of each. */
@@ -25,38 +23,55 @@ export function commandsByDefinition(events: readonly Event[]): readonly Defined
   const isCopy = (a: Event, b: Event): boolean =>
     nameOf(a) === nameOf(b) && !includes(a.context, b.dot) && !includes(b.context, a.dot);
   const firsts = events.filter((event, at) => !events.slice(0, at).some((earlier) => isCopy(earlier, event)));
-  const commands = firsts.map((first): DefinedCommand => {
+  return firsts.map((first): DefinedCommand => {
     const copies = events.filter((event) => event === first || isCopy(first, event));
     const [canonical] = copies.toSorted(
       (a, b) =>
         Number(isOutsideOriginRegion(a)) - Number(isOutsideOriginRegion(b)) || compareDots(a.dot, b.dot),
     );
     const [latest] = copies.toSorted((a, b) => compareTimes(b.time, a.time));
-    return { canonical: canonical as Event, latest: latest as Event, copies, causes: new Set() };
+    return { canonical: canonical as Event, latest: latest as Event, copies };
   });
-  for (const command of commands) addCauses(command, command, commands);
-  return commands;
-}
-
-function addCauses(to: DefinedCommand, command: DefinedCommand, all: readonly DefinedCommand[]): void {
-  for (const cause of all) {
-    if (to.causes.has(cause) || !hadSeen(command, cause)) continue;
-    to.causes.add(cause);
-    addCauses(to, cause, all);
-  }
 }
 
 /** True if one of the copies of y had one of the copies of x in its context. */
-function hadSeen(y: DefinedCommand, x: DefinedCommand): boolean {
+export function hadSeen(y: DefinedCommand, x: DefinedCommand): boolean {
   return x !== y && y.copies.some(({ context }) => includesCommand(context, x));
 }
 
+/** True if the latest copy of y has a greater timestamp than every copy of x. */
+function isLater(y: DefinedCommand, x: DefinedCommand): boolean {
+  return compareTimes(y.latest.time, x.latest.time) > 0;
+}
+
 /**
- * True if y came after x, and so replaces or removes it. Commands that were retried in several regions may have seen each
- * other, in a cycle; then none of them came after the other.
+ * True if y came after x: it had seen x. Commands that were retried in several regions may have seen each other; then the
+ * later one came after the other.
  */
 export function cameAfter(y: DefinedCommand, x: DefinedCommand): boolean {
-  return hadSeen(y, x) && !x.causes.has(y);
+  return hadSeen(y, x) && !(isLater(x, y) && hadSeen(x, y));
+}
+
+/** `cameAfter` for two writes of a register. They may also have seen each other through other writes of the register. */
+function cameAfterAmong(writes: readonly DefinedCommand[], y: DefinedCommand, x: DefinedCommand): boolean {
+  return cameAfter(y, x) && !(isLater(x, y) && hadSeenThrough(writes, x, y));
+}
+
+/** True if y had seen x, directly or through some of the commands, of which x is one. */
+export function hadSeenThrough(
+  others: readonly DefinedCommand[],
+  y: DefinedCommand,
+  x: DefinedCommand,
+): boolean {
+  const reached = new Set([y]);
+  for (const one of reached) for (const other of others) if (hadSeen(one, other)) reached.add(other);
+  return reached.has(x);
+}
+
+/** True if two commands had seen each other. */
+export function hasCycle(events: readonly Event[]): boolean {
+  const retried = commandsByDefinition(events).filter(({ copies }) => copies.length > 1);
+  return retried.some((x) => retried.some((y) => hadSeen(x, y) && hadSeen(y, x)));
 }
 
 function nameOf(event: Event): string {
@@ -99,12 +114,22 @@ export function isAfter(later: DefinedChange, earlier: DefinedChange): boolean {
     : cameAfter(later.command, earlier.command);
 }
 
-/** True if the write came after the other change, and one of its copies had observed it. */
-export function observed(write: DefinedChange, other: DefinedChange): boolean {
+/** `isAfter` for two of the writes of a register. */
+export function replaces(
+  write: DefinedChange,
+  other: DefinedChange,
+  writes: readonly DefinedChange[],
+): boolean {
   if (write.command === other.command) return write.index > other.index;
+  const commands = writes.map(({ command }) => command);
+  return cameAfterAmong(commands, write.command, other.command);
+}
+
+/** True if one of the copies of the write had observed the other change, or both are of one command. */
+export function observed({ command }: DefinedChange, other: DefinedChange): boolean {
   return (
-    cameAfter(write.command, other.command) &&
-    write.command.copies.some((copy) => includesCommand(copy.observed ?? copy.context, other.command))
+    command === other.command ||
+    command.copies.some((copy) => includesCommand(copy.observed ?? copy.context, other.command))
   );
 }
 
@@ -131,7 +156,7 @@ export function valueByDefinition(
   const shown: [string, Json][] = [];
   for (const [name, { policy, fallback }] of type.fields) {
     const changes = updates
-      .filter((command) => type.onDelete === 'update-wins' || hasEffect(type, command, commands))
+      .filter((command) => !isIgnored(type.onDelete, command, commands))
       .flatMap((command) =>
         command.latest.changes.flatMap(({ field, change: json }, index) => {
           if (field !== name) return [];
@@ -164,6 +189,17 @@ export function takesAway(change: unknown): boolean {
     readonly then?: unknown;
   };
   return op === 'remove' || kind === 'remove' || (kind === 'at' && takesAway(then));
+}
+
+/** With delete-wins, an update that had not seen every delete also replaces and removes nothing (§11). */
+export function isIgnored(
+  rule: DeleteRule,
+  update: DefinedCommand,
+  commands: readonly DefinedCommand[],
+): boolean {
+  return (
+    rule === 'delete-wins' && commands.some((one) => one.canonical.kind === 'delete' && !hadSeen(update, one))
+  );
 }
 
 /** Delete-wins: the update came after every delete. Update-wins: no delete came after the update (§11). */
@@ -402,12 +438,18 @@ function isLiveUnobserved(type: EntityType, field: string, { write, value, comma
         scope.removes === 'nothing' && JSON.stringify(scope.path) === key && policy.conflicts(theirs, mine)
       );
     });
-    const isRemoved = known.some((command) =>
+    const counted = known.filter((command) => !isIgnored(type.onDelete, command, known));
+    const writes = [value, ...counted].filter((command) =>
+      changesOn(type, field, command).some((change) => JSON.stringify(policy.scopeOf(change).path) === key),
+    );
+    const isRemoved = counted.some((command) =>
       changesOn(type, field, command).some((change) => {
         const scope = policy.scopeOf(change);
         if (scope.removes === 'nothing')
           return (
-            JSON.stringify(scope.path) === key && cameAfter(command, value) && observedBy(command, value)
+            JSON.stringify(scope.path) === key &&
+            cameAfterAmong(writes, command, value) &&
+            observedBy(command, value)
           );
         if (JSON.stringify(path.slice(0, scope.path.length)) !== JSON.stringify(scope.path)) return false;
         return scope.removes === 'seen' ? cameAfter(command, value) : !cameAfter(value, command);

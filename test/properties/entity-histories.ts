@@ -23,16 +23,32 @@ const originRegions: readonly (string | undefined)[] = ['us', 'eu', 'ap', undefi
 
 export const sampleEntity: EntityRef = { type: 'law', id: '1' };
 
-/** One step of a generated history. Each number selects a region, command or event, modulo their count. */
-export type HistoryStep =
+/** A new command. `origin` selects the origin region of its mutation id. */
+export type NewCommand =
   | {
       readonly kind: 'change';
-      readonly region: number;
       readonly origin: number;
       readonly operations: readonly FieldOperation[];
       readonly observedLag: number | undefined;
     }
-  | { readonly kind: 'delete'; readonly region: number; readonly origin: number }
+  | { readonly kind: 'delete'; readonly origin: number };
+
+/** Several regions execute new commands, each in an order of its own. They receive nothing meanwhile. */
+export interface Reordering {
+  readonly kind: 'reorder';
+  readonly commands: readonly NewCommand[];
+  /** `millis` pass in the region before it executes the command. */
+  readonly executions: readonly {
+    readonly region: number;
+    readonly command: number;
+    readonly millis: number;
+  }[];
+}
+
+/** One step of a generated history. Each number selects a region, command or event, modulo their count. */
+export type HistoryStep =
+  | (NewCommand & { readonly region: number })
+  | Reordering
   | { readonly kind: 'retry'; readonly region: number; readonly command: number }
   /** After all regions have received everything, a client uses the idempotency key of an earlier command again. */
   | { readonly kind: 'reuse'; readonly region: number; readonly command: number }
@@ -48,7 +64,46 @@ export interface StepWeights {
   readonly reuse?: number;
 }
 
-/** Generates steps from a generator of operations. */
+/**
+ * Generates two to five commands that two or three regions execute in different orders. Random retries rarely do that.
+ *
+ * @param executed the least part of all commands in all regions that is executed; 1 if each region executes each command
+ */
+export function reorderings(
+  command: fc.Arbitrary<NewCommand>,
+  executed: number,
+  eventsMax = Infinity,
+): fc.Arbitrary<Reordering> {
+  const shapes = [
+    [2, 2],
+    [2, 3],
+    [2, 4],
+    [2, 5],
+    [3, 3],
+    [3, 4],
+  ] as const;
+  const fitting = shapes.filter(([regions, commands]) => regions * commands <= eventsMax);
+  return fc.oneof(
+    ...fitting.map(([regions, commands]) => {
+      const all = Array.from({ length: regions * commands }, (_, at) => ({
+        region: at % regions,
+        command: Math.floor(at / regions),
+      }));
+      return fc.record({
+        kind: fc.constant('reorder' as const),
+        commands: fc.array(command, { minLength: commands, maxLength: commands }),
+        executions: fc
+          .tuple(
+            fc.shuffledSubarray(all, { minLength: Math.ceil(all.length * executed) }),
+            fc.array(fc.nat(2), { minLength: all.length, maxLength: all.length }),
+          )
+          .map(([order, waits]) => order.map((one, at) => ({ ...one, millis: waits[at] ?? 0 }))),
+      });
+    }),
+  );
+}
+
+/** Generates steps from a generator of operations. With retries, every fifth history has a reordering in its middle. */
 export function historySteps(
   operation: fc.Arbitrary<FieldOperation>,
   weights: StepWeights,
@@ -82,7 +137,18 @@ export function historySteps(
     { arbitrary: receive, weight: weights.receive },
     { arbitrary: wait, weight: 1 },
   );
-  return fc.array(step, { minLength: 1, maxLength: lengthMax, size: 'max' });
+  const steps = fc.array(step, { minLength: 1, maxLength: lengthMax, size: 'max' });
+  if (weights.retry === 0) return steps;
+  const command = fc.oneof(
+    { arbitrary: change, weight: weights.change },
+    { arbitrary: deletion, weight: weights.delete },
+  );
+  // These histories have about as many events as the others, in which most steps create none.
+  const few = fc.array(step, { maxLength: Math.floor(lengthMax / 8) });
+  const reordered = fc
+    .tuple(few, reorderings(command, 0.6, Math.max(6, lengthMax * 0.4)), few)
+    .map(([before, reordering, after]) => [...before, reordering, ...after]);
+  return fc.oneof({ arbitrary: steps, weight: 4 }, { arbitrary: reordered, weight: 1 });
 }
 
 interface Region {
@@ -117,6 +183,7 @@ export function playHistory(type: EntityType, steps: readonly HistoryStep[]): re
     if (step.kind === 'wait') pick(regions, step.region).wallMillis += step.millis;
     else if (step.kind === 'receive')
       receive(type, pick(regions, step.from), pick(regions, step.to), step.count);
+    else if (step.kind === 'reorder') events.push(...reorder(type, regions, step, commands));
     else {
       const region = pick(regions, step.region);
       const isRepeated = step.kind === 'retry' || step.kind === 'reuse';
@@ -132,12 +199,26 @@ export function playHistory(type: EntityType, steps: readonly HistoryStep[]): re
   return events;
 }
 
+function reorder(
+  type: EntityType,
+  regions: readonly Region[],
+  step: Reordering,
+  commands: Command[],
+): readonly Event[] {
+  const added = step.commands.map((command) => newCommand(command, commands));
+  return step.executions.flatMap((execution) => {
+    const region = pick(regions, execution.region);
+    region.wallMillis += execution.millis;
+    return createEvent(type, region, pick(added, execution.command), false) ?? [];
+  });
+}
+
 function newRegion(actor: Actor): Region {
   const region = { actor, seq: 0, clock: hybridClockStart, wallMillis: 1, state: emptyEntity };
   return { ...region, read: [emptyVector], log: [] };
 }
 
-function newCommand(step: Extract<HistoryStep, { kind: 'change' | 'delete' }>, commands: Command[]): Command {
+function newCommand(step: NewCommand, commands: Command[]): Command {
   const number = commands.length.toString(16).padStart(12, '0');
   const origin = originRegions[step.origin % originRegions.length];
   const command: Command = {

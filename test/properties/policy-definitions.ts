@@ -36,6 +36,7 @@ import {
   isAfter,
   latest,
   observed,
+  replaces,
   takesAway,
   type DefinedChange,
   type FieldDefinition,
@@ -47,16 +48,17 @@ type Changes<Change> = readonly DefinedChange<Change>[];
 const latestWrite: FieldDefinition = (changes) => {
   const writes = changes as Changes<RegisterChange>;
   const remaining = writes.filter(
-    (write) => write.isEffective && !writes.some((other) => isAfter(other, write)),
+    (write) => write.isEffective && !writes.some((other) => replaces(other, write, writes)),
   );
   return latest(remaining)?.change.value ?? null;
 };
 
-/** The values that no other write had observed. */
+/** The values of the writes that no other write came after and had observed. */
 const unobservedValues: FieldDefinition = (changes) => {
   const writes = changes as Changes<RegisterChange>;
   const remaining = writes.filter(
-    (write) => write.isEffective && !writes.some((other) => observed(other, write)),
+    (write) =>
+      write.isEffective && !writes.some((other) => replaces(other, write, writes) && observed(other, write)),
   );
   const texts = [...new Set(remaining.map(({ change }) => JSON.stringify(change.value)))].sort();
   const values = texts.map((text) => parseJson(text) as Json);

@@ -1,15 +1,14 @@
 import { expect, test } from 'vitest';
 import { eventOf } from '@atoll/test/properties/make-event.js';
 import { formatDot } from '../clocks/dot.js';
-import { encodeVector } from '../clocks/version-vector.js';
-import { canonicalText } from '../encoding/canonical-json.js';
 import type { Event } from '../events/event.js';
+import { causalRanks } from './causal-ranks.js';
 import {
   commandKey,
   copiesByDot,
-  findCycles,
   groupIntoCommands,
   happenedBefore,
+  retriedByDot,
   stampOf,
   type ExecutedCommand,
 } from './duplicates.js';
@@ -85,26 +84,25 @@ const executed = (region: string, mutations: readonly string[]): readonly Event[
     eventOf(`${region}:${at + 1}`, { mutation, ...(at > 0 && { context: `${region}:${at}` }) }),
   );
 
-/** How many cycles there are, and how many events are in them. */
+/** The number of commands of each rank. Those of a cycle have the same one. */
 function cyclesOf(events: readonly Event[]): readonly number[] {
-  const cycles = findCycles(groupIntoCommands(events));
-  const separate = new Set(Array.from(cycles.values(), (vector) => canonicalText(encodeVector(vector))));
-  return [separate.size, cycles.size];
+  const commands = [...Map.groupBy(events, commandKey).values()];
+  return [...Map.groupBy(commands, causalRanks(commands)).values()].map(({ length }) => length);
 }
 
 test('regions find the same cycles, in whatever order they received the events', () => {
   const events = [...executed('us', ['a', 'b', 'c', 'd']), ...executed('eu', ['b', 'd', 'c', 'a'])];
   for (let from = 0; from < events.length; from += 1) {
     const received = [...events.slice(from), ...events.slice(0, from)];
-    expect(cyclesOf(received)).toEqual([1, 8]);
-    expect(cyclesOf(received.toReversed())).toEqual([1, 8]);
+    expect(cyclesOf(received)).toEqual([4]);
+    expect(cyclesOf(received.toReversed())).toEqual([4]);
   }
 });
 
 test('a cycle can have thousands of commands', () => {
   const mutations = Array.from({ length: 10_000 }, (_, at) => `m${at}`);
   expect(cyclesOf([...executed('us', mutations), ...executed('eu', mutations.toReversed())])).toEqual([
-    1, 20_000,
+    10_000,
   ]);
 });
 
@@ -118,7 +116,7 @@ test('a context covers a command if it has any copy, and a retried command cover
   ]);
   const y = commands.find(({ canonical }) => canonical.mutation.id === 'y') as ExecutedCommand;
   expect(namesOf([y])).toEqual(['eu:2 us:2']);
-  const known = stampOf(y, copiesByDot(commands));
+  const known = stampOf(y, copiesByDot(commands), retriedByDot(commands));
   const [x, other] = [
     { actor: 'eu~1', seq: 1 },
     { actor: 'ap~1', seq: 1 },
@@ -132,6 +130,6 @@ test('a context covers a command if it has any copy, and a retried command cover
 
 test('a change covers the earlier changes of its own event', () => {
   const [command] = groupIntoCommands([eventOf('us:3')]) as [ExecutedCommand];
-  const known = stampOf(command, new Map());
+  const known = stampOf(command, new Map(), new Map());
   expect([known.covers, known.observes].map((covers) => covers(command.canonical.dot))).toEqual([true, true]);
 });

@@ -1,21 +1,11 @@
 import { compareDots, dotKey, regionOf, sameDot, type Actor, type Dot } from '../clocks/dot.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
-import {
-  causalSize,
-  compare,
-  emptyVector,
-  includes,
-  join,
-  seqOf,
-  withDot,
-  withoutDots,
-  type VersionVector,
-} from '../clocks/version-vector.js';
-import { firstAbove, getOrPut } from '../encoding/collections.js';
+import { causalSize, includes, withoutDots, type VersionVector } from '../clocks/version-vector.js';
+import { getOrPut } from '../encoding/collections.js';
 import type { Event } from '../events/event.js';
 import { originOf } from '../events/mutation-id.js';
+import { causalRanks } from './causal-ranks.js';
 import type { StampedChange } from './policy.js';
-import { stronglyConnected } from './strongly-connected.js';
 
 /**
  * The events of one command on one entity. Usually there is one; a command that was retried in several regions has several
@@ -24,7 +14,7 @@ import { stronglyConnected } from './strongly-connected.js';
 export interface ExecutedCommand {
   /** The copy that names the command in states and conflicts. */
   readonly canonical: Event;
-  /** The copy with the greatest timestamp. Its client received the response, so its changes and its timestamp count. */
+  /** The copy with the greatest timestamp. Its client usually received the response, so its changes and its timestamp count. */
   readonly latest: Event;
   /** The canonical event first, then the duplicates in order of dots. */
   readonly copies: readonly Event[];
@@ -47,8 +37,8 @@ export function commandKey({ group, mutation, caller = '' }: Event): string {
 }
 
 /**
- * Groups the events of one entity into commands and returns these in a causal order: what a command replaced or removed
- * comes before it. Events may occur more than once.
+ * Groups the events of one entity into commands and returns these in a causal order: what a command had seen comes before
+ * it. The commands of a cycle are in the order of their canonical copies. Events may occur more than once.
  */
 export function groupIntoCommands(events: readonly Event[]): readonly ExecutedCommand[] {
   const groups = new Map<string, Event[]>();
@@ -59,88 +49,26 @@ export function groupIntoCommands(events: readonly Event[]): readonly ExecutedCo
     else if (!group.some((copy) => sameDot(copy.dot, event.dot))) group.push(event);
   }
   const commands = [...groups.values()].flatMap(usesOf).map(commandOf);
-  const causesOf = findCauses(commands);
-  const sizeOf = commands.some(isRetried)
-    ? (command: ExecutedCommand) => causalSize(withCopies(causesOf(command), command))
-    : ({ canonical }: ExecutedCommand) => causalSize(canonical.context);
+  const retried = commands.filter(isRetried).map(({ copies }) => copies);
+  const rankOf = retried.length > 0 ? causalRanks(retried) : undefined;
   return commands
-    .map((command) => ({ command, size: sizeOf(command) }))
-    .sort((a, b) => a.size - b.size || compareCanonicals(a.command.canonical, b.command.canonical))
+    .map((command) => ({ command, rank: rankOf?.(command.copies) ?? causalSize(command.canonical.context) }))
+    .sort((a, b) => a.rank - b.rank || compareEvents(a.command.canonical, b.command.canonical))
     .map(({ command }) => command);
-}
-
-/**
- * Finds what each command had seen, directly or through other commands. If x came before y, the causes of y include x and
- * its causes. Two commands that are in each other's causes form a cycle.
- */
-function findCauses(commands: readonly ExecutedCommand[]): (command: ExecutedCommand) => VersionVector {
-  const retried = commands.filter(isRetried);
-  const byActor = new Map<Actor, { readonly seq: number; readonly command: ExecutedCommand }[]>();
-  for (const command of retried)
-    for (const { dot } of command.copies)
-      getOrPut(byActor, dot.actor, () => []).push({ seq: dot.seq, command });
-  for (const copies of byActor.values()) copies.sort((a, b) => a.seq - b.seq);
-
-  /** The last retried command of each actor in a context. Its copy there has seen the earlier ones. */
-  function* latestIn(context: VersionVector): Generator<ExecutedCommand, void> {
-    for (const [actor, copies] of byActor) {
-      const last = copies[firstAbove(copies, seqOf(context, actor), ({ seq }) => seq) - 1];
-      if (last) yield last.command;
-    }
-  }
-
-  function* latestSeenBy({ copies }: ExecutedCommand): Generator<ExecutedCommand, void> {
-    for (const { context } of copies) yield* latestIn(context);
-  }
-
-  const causesOf = new Map<ExecutedCommand, VersionVector>();
-  function withCauses(context: VersionVector): VersionVector {
-    let all = context;
-    for (const command of latestIn(context))
-      all = join(all, withCopies(causesOf.get(command) ?? emptyVector, command));
-    return all;
-  }
-
-  // The commands of a cycle have the same causes: what any of them had seen.
-  for (const cycle of stronglyConnected(retried, latestSeenBy)) {
-    const contexts = cycle.flatMap(({ copies }) => copies.map(({ context }) => context));
-    const causes = contexts.reduce((all, context) => join(all, withCauses(context)), emptyVector);
-    for (const command of cycle) causesOf.set(command, causes);
-  }
-  return (command) => causesOf.get(command) ?? withCauses(command.canonical.context);
 }
 
 function isRetried({ copies }: ExecutedCommand): boolean {
   return copies.length > 1;
 }
 
-function withCopies(vector: VersionVector, { copies }: ExecutedCommand): VersionVector {
-  return copies.reduce((all, { dot }) => withDot(all, dot), vector);
-}
+/** The commands with several copies, by the dot of each copy. */
+export type RetriedByDot = ReadonlyMap<string, ExecutedCommand>;
 
-/**
- * The commands that are in a cycle, by the dot of each copy. Those of one cycle have equal vectors. Only retried commands
- * make cycles: a region executes A and then B, and another one repeats them in the other order.
- */
-export type CyclesByDot = ReadonlyMap<string, VersionVector>;
-
-const noCycles: CyclesByDot = new Map();
-
-export function findCycles(commands: readonly ExecutedCommand[]): CyclesByDot {
-  if (commands.filter(isRetried).length < 2) return noCycles;
-  const causesOf = findCauses(commands);
-  const cycles = new Map<string, VersionVector>();
-  for (const command of commands) {
-    const causes = causesOf(command);
-    if (includesCommand(causes, command))
-      for (const { dot } of command.copies) cycles.set(dotKey(dot), causes);
-  }
-  return cycles;
-}
-
-function areInOneCycle(a: Dot, b: Dot, cycles: CyclesByDot): boolean {
-  const [one, other] = [cycles.get(dotKey(a)), cycles.get(dotKey(b))];
-  return one !== undefined && other !== undefined && compare(one, other) === 'equal';
+export function retriedByDot(commands: readonly ExecutedCommand[]): RetriedByDot {
+  const index = new Map<string, ExecutedCommand>();
+  for (const command of commands.filter(isRetried))
+    for (const { dot } of command.copies) index.set(dotKey(dot), command);
+  return index;
 }
 
 /**
@@ -185,20 +113,21 @@ function commandOf(group: readonly Event[]): ExecutedCommand {
   if (group.length === 1 && only !== undefined) return commandOfEvent(only);
   const originRegion = originOf(group[0]?.mutation.id ?? '')?.region;
   const copies = group.toSorted((a, b) => comparePrecedence(a.dot, b.dot, originRegion));
-  const [latest] = group.toSorted((a, b) => compareTimes(b.time, a.time));
+  const latest = group.toSorted(compareEvents).at(-1);
   return { canonical: copies[0] as Event, latest: latest as Event, copies };
 }
 
 /** The least copy is the canonical one: a copy from the origin region of the mutation id, else the least dot. */
 function comparePrecedence(a: Dot, b: Dot, originRegion: string | undefined): number {
-  return rankOf(a.actor, originRegion) - rankOf(b.actor, originRegion) || compareDots(a, b);
+  return precedenceOf(a.actor, originRegion) - precedenceOf(b.actor, originRegion) || compareDots(a, b);
 }
 
-function rankOf(actor: Actor, originRegion: string | undefined): number {
+function precedenceOf(actor: Actor, originRegion: string | undefined): number {
   return regionOf(actor) === originRegion ? 0 : 1;
 }
 
-function compareCanonicals(a: Event, b: Event): number {
+/** Orders events by timestamp. Only a faulty region gives two events the same one. */
+export function compareEvents(a: Pick<Event, 'time' | 'dot'>, b: Pick<Event, 'time' | 'dot'>): number {
   return compareTimes(a.time, b.time) || compareDots(a.dot, b.dot);
 }
 
@@ -241,7 +170,7 @@ export function includesCopyOf(vector: VersionVector, dot: Dot, copies: CopiesBy
 /** The part of `StampedChange` that all changes of a command have in common. */
 export type CommandStamp = Pick<
   StampedChange<unknown>,
-  'dot' | 'time' | 'event' | 'covers' | 'everyCopyCovers' | 'observes' | 'canonicalDotOf'
+  'dot' | 'time' | 'event' | 'copies' | 'covers' | 'everyCopyCovers' | 'observes' | 'canonicalDotOf'
 > & { readonly copiedMaps: Set<object> };
 
 /** Combines a stamp with a change. Lists the properties, because a spread is several times slower in this hot path. */
@@ -267,30 +196,32 @@ export function stampChange(
 }
 
 /**
- * A command covers what any of its copies had seen, so nothing that a copy replaced or removed comes back. Commands of one
- * cycle do not cover each other: otherwise each could remove the other's effect.
+ * A command covers what any of its copies had seen, so nothing that a copy replaced or removed comes back. Of two commands
+ * that had seen each other, only the one with the later latest copy covers the other (PROTOCOL §5).
  */
-export function stampOf(
-  command: ExecutedCommand,
-  copies: CopiesByDot,
-  cycles: CyclesByDot = noCycles,
-): CommandStamp {
+export function stampOf(command: ExecutedCommand, copies: CopiesByDot, retried: RetriedByDot): CommandStamp {
   const { canonical, latest } = command;
-  if (command.copies.length === 1 && cycles.size === 0) return stampOfEvent(canonical, copies);
+  // A command with one copy cannot have seen a command that had seen it.
+  if (!isRetried(command)) return stampOfEvent(canonical, copies);
   const { dot: own } = canonical;
   const toCanonical = (dot: Dot): Dot => canonicalDotOf(dot, copies);
   const isOwn = (dot: Dot): boolean => sameDot(toCanonical(dot), own);
   const isIn = (vector: VersionVector, dot: Dot): boolean => includesCopyOf(vector, dot, copies);
   const contexts = command.copies.map(({ context }) => context);
   const observations = command.copies.map(({ observed, context }) => observed ?? context);
-  const isApart = (dot: Dot): boolean => !areInOneCycle(dot, own, cycles);
+  const comesLater = (dot: Dot): boolean => {
+    const other = retried.get(dotKey(dot));
+    if (other === undefined || compareEvents(other.latest, latest) < 0) return false;
+    return other.copies.some(({ context }) => includesCommand(context, command));
+  };
   return {
     dot: own,
     time: latest.time,
     event: latest,
-    covers: (dot) => isOwn(dot) || (contexts.some((context) => isIn(context, dot)) && isApart(dot)),
-    everyCopyCovers: (dot) => isOwn(dot) || (contexts.every((context) => isIn(context, dot)) && isApart(dot)),
-    observes: (dot) => isOwn(dot) || (observations.some((seen) => isIn(seen, dot)) && isApart(dot)),
+    copies: command.copies,
+    covers: (dot) => isOwn(dot) || (contexts.some((context) => isIn(context, dot)) && !comesLater(dot)),
+    everyCopyCovers: (dot) => isOwn(dot) || contexts.every((context) => isIn(context, dot)),
+    observes: (dot) => isOwn(dot) || (observations.some((seen) => isIn(seen, dot)) && !comesLater(dot)),
     canonicalDotOf: toCanonical,
     copiedMaps: new Set(),
   };

@@ -24,6 +24,7 @@ import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import type { Event } from '../events/event.js';
+import type { Copies } from './causal-ranks.js';
 
 /**
  * A change with the causality that a policy needs to apply it.
@@ -40,11 +41,16 @@ export interface StampedChange<Change> {
   readonly time: HybridTimestamp;
   /** The copy that contains the change. */
   readonly event: Pick<Event, 'dot' | 'time' | 'context' | 'observed'>;
-  /** True if the context of a copy includes the dot. A change replaces or removes what it covers. */
+  /** All copies of a retried command. Absent if there is only one, as always outside of `rebuild`. */
+  readonly copies?: Copies;
+  /**
+   * True if the change came after the dot: a copy had seen it. Of two commands that had seen each other, only the later one
+   * covers the other. A change replaces or removes what it covers.
+   */
   readonly covers: (dot: Dot) => boolean;
   /**
-   * True if the contexts of all copies include the dot. Then every event that has seen the change has seen the dot too, so a
-   * removal stands for the earlier removals that it covers in this sense.
+   * True if the contexts of all copies include the dot. Then every event that has seen the change has seen the dot too. So for
+   * commands with one copy, a removal stands for the earlier removals that it covers in this sense.
    */
   readonly everyCopyCovers: (dot: Dot) => boolean;
   /** True if the client had read the dot, for one of the copies. A multi-value write replaces what it observes. */
@@ -216,8 +222,8 @@ export interface MergePolicy<State = unknown, Change = unknown> {
    * and applies only the others, so it always succeeds. (`apply` alone could not: with retried commands there may be no
    * order in which each removal comes after everything it removes.)
    *
-   * @param log in a causal order, the changes of one event together and in the order of its operations. With
-   *   `appliesDuplicates`, in any order that keeps the changes of one event together.
+   * @param log in a causal order, except within cycles of retried commands (`applyInOrder` sorts these). The changes of one
+   *   event are together and in the order of its operations. With `appliesDuplicates`, only the latter holds.
    * @param start the state after earlier changes, which every change of the log has seen. Default: `initial()`.
    */
   rebuild(log: readonly StampedChange<Change>[], start?: State): State;

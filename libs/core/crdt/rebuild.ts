@@ -1,6 +1,8 @@
 import { sameDot, type Actor, type Dot } from '../clocks/dot.js';
 import type { VersionVector } from '../clocks/version-vector.js';
 import { assert } from '../encoding/assert.js';
+import { causalRanks } from './causal-ranks.js';
+import { compareEvents } from './duplicates.js';
 import { needsRebuild, type MergePolicy, type StampedChange } from './policy.js';
 
 /** `rebuild` for policies without removals: applying the changes one by one never needs a rebuild. */
@@ -10,12 +12,28 @@ export function applyInOrder<State, Change>(
   start: State = policy.initial(),
 ): State {
   let state = start;
-  for (const stamped of log) {
+  for (const stamped of inCausalOrder(log)) {
     const next = policy.apply(state, stamped);
     assert(next !== needsRebuild, 'a policy without removals never needs a rebuild');
     state = next;
   }
   return state;
+}
+
+/**
+ * Sorts the changes of one value: each comes after those that it had seen, and those of a cycle are in the order of their
+ * latest copies. A write replaces only earlier ones, so the writes of a cycle cannot all replace each other (PROTOCOL §5).
+ *
+ * The order of the entity's commands does not serve, because changes of other values would close cycles.
+ */
+function inCausalOrder<Change>(log: readonly StampedChange<Change>[]): readonly StampedChange<Change>[] {
+  const retried = new Set(log.map(({ copies }) => copies).filter((copies) => copies !== undefined));
+  if (retried.size === 0) return log;
+  const rankOf = causalRanks([...retried]);
+  return log
+    .map((stamped) => ({ stamped, rank: rankOf(stamped.copies ?? [stamped.event]) }))
+    .sort((a, b) => a.rank - b.rank || compareEvents(a.stamped.event, b.stamped.event))
+    .map(({ stamped }) => stamped);
 }
 
 /**

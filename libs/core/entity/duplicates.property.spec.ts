@@ -10,8 +10,10 @@ import {
   playHistory,
 } from '@atoll/test/properties/entity-histories.js';
 import {
-  cameAfter,
   commandsByDefinition,
+  hadSeen,
+  hadSeenThrough,
+  hasCycle,
   happenedBefore as happenedBeforeByDefinition,
   type DefinedCommand,
   valueByDefinition,
@@ -35,7 +37,7 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     .map((steps) => playHistory(type, steps));
 
   test(`${onDelete}: commands retried in several regions count once, in any order of arrival`, () => {
-    let [retried, reused] = [0, 0];
+    let [retried, reused, cycles] = [0, 0, 0];
     fc.assert(
       fc.property(histories, fc.nat(), (events, seed) => {
         const random = randomBelow(seed);
@@ -50,15 +52,17 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
         expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
         if (hasCopies(events)) retried += 1;
         if (hasReusedKeys(events)) reused += 1;
+        if (hasCycle(events)) cycles += 1;
       }),
       { numRuns: runs },
     );
     expect(retried, 'retries are common').toBeGreaterThan(runs / 2);
     expect(reused, 'idempotency keys are used again').toBeGreaterThan(runs / 50);
+    expect(cycles, 'commands are repeated in different orders').toBeGreaterThan(runs / 20);
   });
 }
 
-test('happenedBefore is a strict order, and groupIntoCommands returns what came after a command after it', () => {
+test('happenedBefore is a strict order, and groupIntoCommands returns a command after those that it had seen, except in cycles', () => {
   const type = allPoliciesType('update-wins');
   const histories = operationsOnFewFields
     .chain((operation) => historySteps(operation, { change: 6, delete: 1, retry: 9, receive: 7 }, 30))
@@ -75,12 +79,12 @@ test('happenedBefore is a strict order, and groupIntoCommands returns what came 
               expect(happenedBeforeByDefinition(x, z)).toBe(true);
         }
       }
-      const order = groupIntoCommands(events.toReversed()).map(({ canonical }) =>
-        acts.findIndex((act) => act.canonical === canonical),
+      const order = groupIntoCommands(events.toReversed()).map(
+        ({ canonical }) => acts.find((act) => act.canonical === canonical) as DefinedCommand,
       );
       order.forEach((later, at) => {
         for (const earlier of order.slice(0, at))
-          expect(cameAfter(acts[earlier] as DefinedCommand, acts[later] as DefinedCommand)).toBe(false);
+          if (hadSeen(earlier, later)) expect(hadSeenThrough(acts, later, earlier)).toBe(true);
       });
     }),
     { numRuns: 1_000 },

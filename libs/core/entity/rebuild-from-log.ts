@@ -9,8 +9,8 @@ import {
   copiesByDot,
   type CopiesByDot,
   type CommandStamp,
-  type CyclesByDot,
-  findCycles,
+  retriedByDot,
+  type RetriedByDot,
   stampOf,
   includesCommand,
   includesCopyOf,
@@ -53,8 +53,8 @@ export function rebuildFromLog(
   const isWithin = (vector: VersionVector, { canonical }: ExecutedCommand): boolean =>
     includesCopyOf(vector, canonical.dot, copies);
   const commands = all.filter((command) => !isWithin(start.seen, command));
-  const stampFor = cacheStamps(copies, findCycles(all));
-  const deletes = resolveDeletes(type.onDelete, commands, { start: start.deletes, stampFor });
+  const stampFor = cacheStamps(copies, retriedByDot(all));
+  const deletes = resolveDeletes(type.onDelete, commands, { start: start.deletes, copies, stampFor });
   const liveUpdates: Dot[] = [];
   const changes = new Map<string, LoggedChange[]>();
   for (const command of commands) {
@@ -164,12 +164,12 @@ function compareCopies(a: Event, b: Event): number {
 }
 
 /** Computes one stamp per command. */
-function cacheStamps(copies: CopiesByDot, cycles: CyclesByDot): (command: ExecutedCommand) => CommandStamp {
+function cacheStamps(copies: CopiesByDot, retried: RetriedByDot): (command: ExecutedCommand) => CommandStamp {
   const stamps = new Map<ExecutedCommand, CommandStamp>();
   return (command) => {
     let stamp = stamps.get(command);
     if (stamp === undefined) {
-      stamp = stampOf(command, copies, cycles);
+      stamp = stampOf(command, copies, retried);
       stamps.set(command, stamp);
     }
     return stamp;
@@ -200,6 +200,7 @@ interface ResolvedDeletes {
 interface DeletesBefore {
   /** The latest deletes before the commands. */
   readonly start: readonly Dot[];
+  readonly copies: CopiesByDot;
   readonly stampFor: (command: ExecutedCommand) => CommandStamp;
 }
 
@@ -211,7 +212,7 @@ interface DeletesBefore {
 function resolveDeletes(
   rule: DeleteRule,
   commands: readonly ExecutedCommand[],
-  { start, stampFor }: DeletesBefore,
+  { start, copies, stampFor }: DeletesBefore,
 ): ResolvedDeletes {
   let latest = start;
   let removed: VersionVector = emptyVector;
@@ -224,14 +225,15 @@ function resolveDeletes(
     for (const { context } of command.copies) removed = join(removed, context);
   }
   const areAllSeenBy = (command: ExecutedCommand): boolean =>
-    latest.length === 0 || latest.every(stampFor(command).covers);
+    latest.every((dot) => command.copies.some(({ context }) => includesCopyOf(context, dot, copies)));
   // The latest first, because it covers most commands.
   const isRemoved = (command: ExecutedCommand): boolean =>
     includesCommand(removed, command) &&
     stamps.findLast(({ covers }) => covers(command.canonical.dot)) !== undefined;
-  const effectOn =
-    rule === 'update-wins'
-      ? (command: ExecutedCommand) => (isRemoved(command) ? 'removed' : 'applied')
-      : (command: ExecutedCommand) => (areAllSeenBy(command) ? 'applied' : 'ignored');
+  // Also with delete-wins, a delete can come after a retried command that had seen it.
+  const effectOn = (command: ExecutedCommand): DeleteEffect => {
+    if (rule === 'delete-wins' && !areAllSeenBy(command)) return 'ignored';
+    return isRemoved(command) ? 'removed' : 'applied';
+  };
   return { latest, removed, areAllSeenBy, effectOn };
 }

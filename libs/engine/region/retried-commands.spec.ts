@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { addWinsSet, lastWriterWins, text } from '@atoll/core/crdt/policies.js';
+import { addWinsSet, counter, lastWriterWins, removeWinsSet, text } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
@@ -14,6 +14,8 @@ const type: EntityType = {
     ['name', { policy: lastWriterWins() }],
     ['body', { policy: text() }],
     ['tags', { policy: addWinsSet() }],
+    ['guests', { policy: removeWinsSet() }],
+    ['likes', { policy: counter() }],
   ]),
 };
 const entity = { type: 'doc', id: '1' };
@@ -61,5 +63,94 @@ it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation
       const open = await world.run(world.region(region).conflicts({ limit: 10, onlyUnresolved: true }));
       expect(open, 'the repeated command had seen what it replaced').toEqual([]);
     }
+  },
+);
+
+const commands = {
+  like: { field: 'likes', op: 'increment', by: 1 },
+  add: tag('add'),
+  remove: tag('remove'),
+  removeAgain: tag('remove'),
+  invite: { field: 'guests', op: 'add', element: 'ann' },
+  ban: { field: 'guests', op: 'remove', element: 'ann' },
+  delete: undefined,
+} as const;
+type Order = readonly (keyof typeof commands)[];
+
+it.each<readonly [string, EntityType['onDelete'], Order, Order, Json]>([
+  [
+    'a removed element stays removed',
+    'update-wins',
+    ['like', 'add', 'remove'],
+    ['add', 'remove', 'like'],
+    { tags: [] },
+  ],
+  [
+    'an element stays removed if the regions removed it by different commands',
+    'update-wins',
+    ['remove', 'add', 'removeAgain'],
+    ['removeAgain', 'add', 'remove'],
+    { tags: [] },
+  ],
+  [
+    'an element stays removed if only one region had its add',
+    'update-wins',
+    ['like', 'add', 'remove'],
+    ['remove', 'like'],
+    { tags: [] },
+  ],
+  [
+    'a remove-wins set keeps an add after a removal',
+    'update-wins',
+    ['like', 'ban', 'invite'],
+    ['ban', 'invite', 'like'],
+    { guests: ['ann'] },
+  ],
+  [
+    'a delete removes what it had seen',
+    'update-wins',
+    ['invite', 'add', 'delete', 'like'],
+    ['add', 'delete', 'like', 'invite'],
+    { tags: [], likes: 1 },
+  ],
+  [
+    'delete-wins keeps a change after a delete',
+    'delete-wins',
+    ['like', 'delete', 'add'],
+    ['delete', 'add', 'like'],
+    { tags: ['red'] },
+  ],
+])(
+  'after two regions executed commands in different orders, %s',
+  async (_name, onDelete, inEu, inUs, expected) => {
+    const types = new Map([['doc', { ...type, onDelete }]]);
+    const world = await MemoryWorld.started({ regions, types, shards: 1 });
+    const ids = new Map(Object.keys(commands).map((command) => [command, world.newMutationId('eu')]));
+    const execute = async (region: string, order: Order): Promise<void> => {
+      for (const command of order) {
+        const operation = commands[command];
+        const change = operation
+          ? ({ kind: 'update', operations: [operation] } as const)
+          : ({ kind: 'delete', operations: [] } as const);
+        await world.run(
+          world.region(region).submit({ entity, mutationId: ids.get(command) as string, ...change }, wait),
+        );
+      }
+    };
+    const shown = async (region: string): Promise<unknown> =>
+      (await world.run(world.region(region).read(entity, wait))).value;
+
+    await world.run(world.region('eu').submit({ entity, kind: 'update', operations: [name('list')] }, wait));
+    await world.converged();
+    world.links.isolate('us', ['eu', 'ap']);
+    await execute('eu', inEu);
+    await execute('us', inUs);
+    const before = { eu: await shown('eu'), us: await shown('us') };
+    expect(before, 'before healing').toMatchObject({ eu: expected, us: expected });
+
+    world.links.healAll();
+    await world.converged();
+    const after = { eu: await shown('eu'), us: await shown('us'), ap: await shown('ap') };
+    expect(after, 'after healing').toMatchObject({ eu: expected, us: expected, ap: expected });
   },
 );

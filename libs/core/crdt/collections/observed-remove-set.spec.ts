@@ -47,7 +47,7 @@ describe('add-wins set', () => {
       .thenEverywhere([]);
   });
 
-  it('keeps an element if a retried add and a retried removal had each seen the other', () => {
+  it('keeps an element if a retried add and a retried removal had each seen the other, and the add is later', () => {
     scenario(addWinsSet())
       .write('us', add('tea'), { as: 'added' })
       .write('us', remove('tea'), { as: 'removed' })
@@ -55,6 +55,27 @@ describe('add-wins set', () => {
       .write('eu', add('tea'), { as: 'added' })
       .heal()
       .thenEverywhere(['tea']);
+  });
+
+  it('removes an element if a retried add and a retried removal had each seen the other, and the removal is later', () => {
+    scenario(addWinsSet())
+      .write('eu', remove('tea'), { as: 'removed' })
+      .write('eu', add('tea'), { as: 'added' })
+      .write('us', add('tea'), { as: 'added' })
+      .write('us', remove('tea'), { as: 'removed' })
+      .heal()
+      .thenEverywhere([]);
+  });
+
+  it('keeps an element removed if a delete-wins delete was repeated after its removal', () => {
+    scenario(addWinsSet(), 'delete-wins')
+      .delete('us', { as: 'deleted' })
+      .write('us', add('tea'))
+      .write('us', remove('tea'), { as: 'removed' })
+      .write('eu', remove('tea'), { as: 'removed' })
+      .delete('eu', { as: 'deleted' })
+      .heal()
+      .thenEverywhere([]);
   });
 
   it('sorts elements by their canonical bytes, and distinguishes 1 from "1"', () => {
@@ -138,6 +159,17 @@ describe('remove-wins set', () => {
       .write('eu', add('tea'))
       .write('us', remove('tea'))
       .write('us', add('tea'))
+      .heal()
+      .thenEverywhere([]);
+  });
+
+  it('drops an add after two removals if the first removal was repeated after it', () => {
+    scenario(removeWinsSet())
+      .write('eu', remove('tea'), { as: 'removed' })
+      .write('eu', remove('tea'))
+      .write('eu', add('tea'), { as: 'added' })
+      .write('us', add('tea'), { as: 'added' })
+      .write('us', remove('tea'), { as: 'removed' })
       .heal()
       .thenEverywhere([]);
   });

@@ -75,12 +75,14 @@ export const removeWins: PresencePolicy<RemoveWins> = {
   },
   removeWhere: (presence, isRemoved) => ({ ...presence, adds: without(presence.adds, isRemoved) }),
   rebuild(log, start = removeWins.initial) {
-    let { removals } = start;
-    for (const stamped of log) if (stamped.change === 'remove') removals = withRemoval(removals, stamped);
-    let adds = log.some(({ change }) => change === 'remove') ? [] : start.adds;
+    const logged = log.filter(({ change }) => change === 'remove');
+    const removals = logged.reduce(withRemoval, start.removals);
+    let adds = logged.length > 0 ? [] : start.adds;
     log.forEach((stamped, at) => {
       const { change, dot, covers, isEffective } = stamped;
       if (change === 'remove' || !isEffective || !removals.every(covers)) return;
+      // A retried add can cover a removal, and not an earlier one that was repeated after the add.
+      if (stamped.copies && !logged.every((removal) => covers(removal.dot))) return;
       if (isRemovedByItsOwnEvent(log, at)) return;
       adds = withDotOf(without(adds, covers), dot);
     });

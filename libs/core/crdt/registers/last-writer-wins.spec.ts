@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { scenario } from '@atoll/test/properties/scenario.js';
 import type { Json } from '../../encoding/json.js';
+import { addWinsMap } from '../collections/add-wins-map.js';
 import type { Operation, ValueSchema } from '../policy.js';
 import { lastWriterWins } from './last-writer-wins.js';
 
@@ -103,6 +104,18 @@ describe('last-writer-wins', () => {
       .write('ap', set('a'), { as: 'a' })
       .heal()
       .thenEverywhere('a');
+  });
+
+  it('does not restore a replaced write when a change of another key is repeated before it', () => {
+    const at = (key: string, value: string) => ({ op: 'at', key, then: set(value) });
+    scenario(addWinsMap(lastWriterWins()))
+      .write('us', at('colour', 'red'), { as: 'red' })
+      .write('us', at('colour', 'blue'))
+      .write('us', at('size', 'small'), { as: 'small' })
+      .write('eu', at('size', 'small'), { as: 'small' })
+      .write('eu', at('colour', 'red'), { as: 'red' })
+      .heal()
+      .thenEverywhere({ colour: 'blue', size: 'small' });
   });
 
   it('rejects unknown operations, wrong arguments, and values that violate the schema', () => {

@@ -4,6 +4,7 @@ import { applyUpdate, Doc } from 'yjs';
 import {
   cameAfter,
   commandsByDefinition,
+  isIgnored,
   type DefinedCommand,
 } from '@atoll/test/properties/entity-definition.js';
 import {
@@ -55,12 +56,12 @@ function textByDefinition(rule: DeleteRule, events: readonly Event[]): string {
   let deleted: IdRanges = noIds;
   for (const edit of edits) {
     const { update } = edit.change;
-    const isIgnored = rule === 'delete-wins' && isRemoved(edit.act);
-    if (counts(edit) && !isIgnored) deleted = unionOfIds(deleted, deletedBy(edit, edits));
+    if (counts(edit) && !isIgnored(rule, edit.act, acts))
+      deleted = unionOfIds(deleted, deletedBy(edit, edits));
     if (counts(edit) && isRemoved(edit.act)) deleted = unionOfIds(deleted, update.carried);
     if (!counts(edit)) {
       const ofCanonical = edits
-        .filter((other) => other.act === edit.act && counts(other) && !isIgnored)
+        .filter((other) => other.act === edit.act && counts(other) && !isIgnored(rule, edit.act, acts))
         .map((other) => other.change.update.carried)
         .reduce(unionOfIds, noIds);
       deleted = unionOfIds(deleted, withoutIds(update.carried, ofCanonical));

@@ -1,0 +1,55 @@
+import type { Actor } from '../clocks/dot.js';
+import {
+  causalSize,
+  emptyVector,
+  join,
+  seqOf,
+  withDot,
+  type VersionVector,
+} from '../clocks/version-vector.js';
+import { firstAbove, getOrPut } from '../encoding/collections.js';
+import type { Event } from '../events/event.js';
+import { stronglyConnected } from './strongly-connected.js';
+
+/** The events of one command. The identity of the array stands for the command. */
+export type Copies = readonly Pick<Event, 'dot' | 'context'>[];
+
+/**
+ * Gives each command a number for sorting. A command has a greater one than those that it had seen, directly or through
+ * other given commands. Commands that had seen each other in this way form a cycle, and have the same number.
+ *
+ * Only retried commands make cycles: a region executes A and then B, and another one repeats them in the other order.
+ *
+ * @param retried each command with several copies, once
+ */
+export function causalRanks(retried: readonly Copies[]): (command: Copies) => number {
+  const byActor = new Map<Actor, { readonly seq: number; readonly command: Copies }[]>();
+  for (const command of retried)
+    for (const { dot } of command) getOrPut(byActor, dot.actor, () => []).push({ seq: dot.seq, command });
+  for (const copies of byActor.values()) copies.sort((a, b) => a.seq - b.seq);
+
+  /** For each context of a command, the last retried command of each actor. Its copy there has seen the earlier ones. */
+  function* lastSeenBy(command: Copies): Generator<Copies, void> {
+    for (const { context } of command) {
+      for (const [actor, copies] of byActor) {
+        const last = copies[firstAbove(copies, seqOf(context, actor), ({ seq }) => seq) - 1];
+        if (last) yield last.command;
+      }
+    }
+  }
+
+  /** For each retried command, its copies and all that it had seen, directly or through others. */
+  const pasts = new Map<Copies, VersionVector>();
+  function pastOf(command: Copies): VersionVector {
+    let past = emptyVector;
+    for (const { dot, context } of command) past = withDot(join(past, context), dot);
+    for (const seen of lastSeenBy(command)) past = join(past, pasts.get(seen) ?? emptyVector);
+    return past;
+  }
+
+  for (const cycle of stronglyConnected(retried, lastSeenBy)) {
+    const past = cycle.reduce((all, command) => join(all, pastOf(command)), emptyVector);
+    for (const command of cycle) pasts.set(command, past);
+  }
+  return (command) => causalSize(pasts.get(command) ?? pastOf(command));
+}
