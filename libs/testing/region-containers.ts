@@ -220,7 +220,16 @@ create database atoll owner atoll;
 alter role postgres password null;
 `;
 
-/** Succeeds in the container of a server when that is ready. */
+/**
+ * What a server logs at the end of its first start. Running a command in each container every 100 ms would slow the start down.
+ * Postgres also starts once to create its databases, but listens on no address then.
+ */
+const startedLines: Readonly<Record<Server, string>> = {
+  postgres: 'listening on IPv4 address',
+  kafka: 'Kafka Server started',
+};
+
+/** Succeeds in the container of a server when that is ready again. */
 const readyCommands: Readonly<Record<Server, string>> = {
   postgres: 'pg_isready -q -h 127.0.0.1',
   kafka: "bash -c 'exec 3<>/dev/tcp/127.0.0.1/9092'",
@@ -239,12 +248,12 @@ async function startRegion(region: string, shared: Shared): Promise<StartedRegio
       postgres
         .withEnvironment({ POSTGRES_PASSWORD: password })
         .withCopyContentToContainer([{ content: createRole, target: createRolePath, mode: 0o444 }])
-        .withWaitStrategy(Wait.forSuccessfulCommand(readyCommands.postgres)),
+        .withWaitStrategy(Wait.forLogMessage(startedLines.postgres)),
     ),
     start(images.kafka, 'kafka.local', (kafka) =>
       kafka
         .withEnvironment(kafkaEnvironment(region))
-        .withWaitStrategy(Wait.forSuccessfulCommand(readyCommands.kafka)),
+        .withWaitStrategy(Wait.forLogMessage(startedLines.kafka)),
     ),
   ]);
   await links.join(region, `kafka-${region}`, kafka);

@@ -17,6 +17,7 @@ for name in "${!KAFKA_@}"; do
 done >"$config"
 
 read -r -a heap <<<"${KAFKA_HEAP_OPTS:--Xmx1G -Xms1G}"
-java=(java "${heap[@]}" -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp '/opt/kafka/libs/*')
+log=(-Dorg.slf4j.simpleLogger.defaultLogLevel=warn -Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info)
+java=(java "${heap[@]}" "${log[@]}" -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp '/opt/kafka/libs/*')
 "${java[@]}" kafka.tools.StorageTool format --ignore-formatted -t "${CLUSTER_ID:-5L6g3nShT-eMCtK--X86sw}" -c "$config"
 exec "${java[@]}" kafka.Kafka "$config"
