@@ -23,7 +23,7 @@ export async function startCleanupWatcher(runDirectory: string): Promise<Cleanup
     cwd: '/',
     detached: true, // Ctrl-C in the terminal must reach only the parent
     stdio: ['pipe', 'ignore', 'ignore'],
-    env,
+    env: { ...env, UV_THREADPOOL_SIZE: '32' }, // for removing files
   });
   const exited = once(child, 'exit').catch(() => undefined);
   const identity = child.pid === undefined ? undefined : identify(child.pid);

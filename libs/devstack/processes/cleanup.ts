@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { unlock } from '@atoll/devstack/processes/file-lock.js';
 import {
@@ -66,11 +67,12 @@ export async function cleanUpStack(runDirectory: string): Promise<void> {
   await endProcesses(record.processes, record.keepsData);
   await killTree(processesWorkingIn([...record.temporaryDirectories, runDirectory]));
   for (const directory of record.postgresDirectories) removeSharedMemory(directory);
-  for (const directory of record.temporaryDirectories) remove(directory);
+  for (const directory of record.temporaryDirectories) await remove(directory);
   for (const lock of record.locks) unlock(lock);
-  remove(runDirectory);
+  await remove(runDirectory);
 }
 
-function remove(directory: string): void {
-  rmSync(directory, { recursive: true, force: true, maxRetries: 5, retryDelay: 50 });
+/** Not `rmSync`, which waits for the disk after each of several thousand files. This removes them concurrently. */
+function remove(directory: string): Promise<void> {
+  return rm(directory, { recursive: true, force: true, maxRetries: 5, retryDelay: 50 });
 }
