@@ -1,5 +1,5 @@
 import { assert } from '@atoll/core/encoding/assert.js';
-import { compareDots } from '@atoll/core/clocks/dot.js';
+import { compareDots, dotKey } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
@@ -8,32 +8,33 @@ import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
 import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
-import type {
-  ArrivalPage,
-  ArrivedEvent,
-  CheckpointRow,
-  ConflictPosition,
-  ConflictCount,
-  ConflictQuery,
-  ConflictRow,
-  CursorRow,
-  DiscardedRow,
-  EntityRow,
-  EventLog,
-  EventRange,
-  FieldRef,
-  Fence,
-  ListedRow,
-  MutationRow,
-  ProcessRow,
-  RegionCursorRow,
-  RegionIdentity,
-  ShardActors,
-  ShardCommit,
-  ShardImage,
-  ShardOwner,
-  StateRow,
-  UnappliedRow,
+import {
+  undecidedReason,
+  type ArrivalPage,
+  type ArrivedEvent,
+  type CheckpointRow,
+  type ConflictPosition,
+  type ConflictCount,
+  type ConflictQuery,
+  type ConflictRow,
+  type CursorRow,
+  type DiscardedRow,
+  type EntityRow,
+  type EventLog,
+  type EventRange,
+  type FieldRef,
+  type Fence,
+  type ListedRow,
+  type MutationRow,
+  type ProcessRow,
+  type RegionCursorRow,
+  type RegionIdentity,
+  type ShardActors,
+  type ShardCommit,
+  type ShardImage,
+  type ShardOwner,
+  type StateRow,
+  type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';
 import {
   compareMutations,
@@ -214,8 +215,11 @@ export class MemoryEventLog implements EventLog {
     above: VersionVector,
     limitPerActor = Infinity,
   ): Promise<readonly StoredEvent[]> {
+    const { discarded, unapplied } = this.database.shard(shard);
+    const counts = (key: string): boolean =>
+      !discarded.has(key) && unapplied.get(key)?.reason !== undecidedReason;
     const records = this.historyOf(entity, shard)
-      .filter((record) => record.seq > seqOf(above, record.actor))
+      .filter((record) => record.seq > seqOf(above, record.actor) && counts(dotKey(record)))
       .sort(compareDots);
     const ofActors = Map.groupBy(records, ({ actor }) => actor).values();
     return [...ofActors].flatMap((stream) => stream.slice(0, limitPerActor)).map(read);

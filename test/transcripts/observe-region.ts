@@ -3,7 +3,7 @@ import { isLogEntity, readTermStart, readTypeRecord } from '@atoll/core/consensu
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
-import type { EventLog, ShardCommit } from '@atoll/engine/ports/event-log.js';
+import { undecidedReason, type EventLog, type ShardCommit } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type Peers } from '@atoll/engine/ports/peers.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
 import {
@@ -14,7 +14,6 @@ import {
   type Request,
   type Response,
 } from '@atoll/engine/protocol/messages.js';
-import { undecidedReason } from '@atoll/engine/shard/strong-shard.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 
 /** Writes one line about what a region did. */

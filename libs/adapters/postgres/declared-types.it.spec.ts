@@ -121,6 +121,18 @@ describe('a changed declaration', () => {
     expect((await stored(log))?.onDelete).toBe('delete-wins');
   });
 
+  test('can change the policy of a field that only a discarded event has written', async () => {
+    const writer = await Writer.of(await open(declared()));
+    const received = storedEvent({ dot: { actor: otherActor, seq: 1 }, entity: cart('1') });
+    const { dot, entity, mutation } = received.event;
+    await writer.write({
+      events: [received],
+      discarded: [{ dot, entity, epoch: '1.1', mutationId: mutation.id }],
+    });
+    const log = await open(declared(withNote(counter())));
+    expect((await stored(log))?.fields.note?.policy).toMatchObject({ name: 'counter' });
+  });
+
   test('can change schemas and schema versions in both directions', async () => {
     await writeNote(await open(declared()));
     await open(declared({ ...withNote(lastWriterWins(z.number())), schemaVersion: 2 }));

@@ -9,6 +9,7 @@ import {
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { isNotDiscarded } from './event-reads.js';
 import { DatabaseRefused } from './failures.js';
 
 const connectMillisMax = 10_000;
@@ -99,13 +100,13 @@ async function store(client: ClientBase, description: TypeDescription): Promise<
  * Whether the log has an event of the type, or one that changes the field. If not, it reads the whole log; this happens only
  * after an incompatible change of the declaration.
  *
- * Quarantined events do not count: no state depends on them, and they may wait for exactly this declaration.
+ * Discarded and quarantined events do not count: no state depends on them, and the latter may wait for exactly this declaration.
  */
 async function isStored(client: ClientBase, type: string, field: string | undefined): Promise<boolean> {
   const { rows } = await client.query<{ found: boolean }>(
     `select exists (
        select 1 from atoll.event
-       where entity_type = $1
+       where entity_type = $1 and ${isNotDiscarded}
          and not exists (
            select 1 from atoll.unapplied_event as unapplied
            where (unapplied.shard, unapplied.actor, unapplied.seq) = (event.shard, event.actor, event.seq)

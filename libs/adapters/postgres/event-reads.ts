@@ -3,7 +3,12 @@ import { compareDots } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
-import type { ArrivalPage, ArrivedEvent, EventRange } from '@atoll/engine/ports/event-log.js';
+import {
+  undecidedReason,
+  type ArrivalPage,
+  type ArrivedEvent,
+  type EventRange,
+} from '@atoll/engine/ports/event-log.js';
 import { writeInt8Array, writeTextArray } from './protocol/binary-array.js';
 import type { Connections } from './connections.js';
 import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js';
@@ -37,6 +42,16 @@ const isOfEntity = `hashtextextended(event.entity_type || E'\\n' || event.entity
         = hashtextextended($1::text || E'\\n' || $2::text, 0)
       and event.entity_type = $1 and event.entity_id = $2 and event.shard + 0 = $3::int4`;
 
+/** A condition on `event`. `offset 0` keeps it one lookup by primary key per event, whatever the statistics say. */
+export const isNotDiscarded = `not exists (
+        select from atoll.discarded_event as discarded
+        where discarded.shard = event.shard and discarded.actor = event.actor and discarded.seq = event.seq offset 0)`;
+
+const isNotUndecided = `not exists (
+        select from atoll.unapplied_event as unapplied
+        where unapplied.shard = event.shard and unapplied.actor = event.actor and unapplied.seq = event.seq
+          and unapplied.reason = '${undecidedReason}' offset 0)`;
+
 /**
  * Reads one range of the index per actor, so that the cost does not depend on the length of the history. The limit also
  * keeps the planner from flattening the subquery, which would read all events of the entity.
@@ -51,6 +66,7 @@ const readEntityEvents: Statement = {
     cross join lateral (
       select ${eventColumns} from atoll.event
       where ${isOfEntity} and event.actor = seen.id and event.seq > seen.seq
+        and ${isNotDiscarded} and ${isNotUndecided}
       order by event.seq limit $6::int8
     ) as event`,
   binaryColumns: eventBinaryColumns,

@@ -32,13 +32,8 @@ import { entityQuarantined } from './batch-result.js';
 import type { UnstampedEvent } from './batch-context.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { Cursor, ShardState } from '../shard/shard-state.js';
-import type { MutationRow, DiscardedRow } from '../ports/event-log.js';
-import {
-  undecidedReason,
-  toUndecided,
-  type StrongShard,
-  type UndecidedEvent,
-} from '../shard/strong-shard.js';
+import { undecidedReason, type MutationRow, type DiscardedRow } from '../ports/event-log.js';
+import { toUndecided, type StrongShard, type UndecidedEvent } from '../shard/strong-shard.js';
 
 /** The parts of the batch that its strong log uses. */
 export interface BatchStrongLogContext {

@@ -6,8 +6,8 @@ import { checkReadiness, type QuarantinedReason, type Readiness } from '@atoll/c
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { unreadableType } from '@atoll/core/events/event-codec.js';
 import { missingDependency, type Dependency } from '@atoll/core/sessions/dependencies.js';
-import { isLost, type UnappliedRow } from '../ports/event-log.js';
-import { movingReason, rebuildingReason, undecidedReason } from '../shard/strong-shard.js';
+import { isLost, undecidedReason, type UnappliedRow } from '../ports/event-log.js';
+import { movingReason, rebuildingReason } from '../shard/strong-shard.js';
 import { Missing, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';
 import type { BatchMutations } from './batch-mutations.js';
@@ -261,12 +261,13 @@ export class EventApplier {
 
   /**
    * Dots of the entity's unapplied events, if the event was not compared with them yet. A strong event needs none: its log
-   * alone decides the order.
+   * alone decides the order. An undecided event is left out: if it is discarded, no later event has seen it.
    */
   private unappliedDots({ epoch, entity, dot }: Event): readonly Dot[] {
     if (epoch !== undefined || this.unapplied.isEmpty) return noDots;
     const key = entityKey(entity);
-    return this.unapplied.isChecked(key, dot) ? noDots : this.unapplied.rowsOf(key).map((row) => row.dot);
+    if (this.unapplied.isChecked(key, dot)) return noDots;
+    return this.unapplied.rowsOf(key).flatMap((row) => (row.reason === undecidedReason ? [] : [row.dot]));
   }
 
   private missingDependencyOf({ dependencies }: Event): Dependency | undefined {

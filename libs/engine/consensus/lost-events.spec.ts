@@ -227,6 +227,8 @@ describe('a causal write whose dependency is lost', () => {
 it('two regions serve again although a write has survived without the one that it had seen', async () => {
   const { world, fault, post } = await withSlowShard();
   const snapshots = ['us', 'eu'].map((region) => snapshotOf(world, region));
+  const announced: string[] = [];
+  await world.run(world.region('ap').changes({}, async ({ dot }) => void announced.push(dot)).started);
   fault.isHolding = true;
   await like(world, 'eu', post);
   await world.clock.until(() => world.storedOf('us', 'eu', 'likes', post) === 1, 'us has fetched it');
@@ -236,6 +238,8 @@ it('two regions serve again although a write has survived without the one that i
   for (const region of regions) await joined(world, region);
   for (const region of regions) await like(world, region, post);
   await world.converged();
+  await world.clock.advance(1_000);
+  expect(announced.map((dot) => dot.split(':')[0]).sort()).toEqual(['ap~1', 'eu~2', 'us~2']);
   for (const region of regions) expect(await likesIn(world, region, post)).toBe(3);
   const history = await world.run(world.region('ap').history({ type: 'likes', id: post }, { limit: 9 }));
   expect(history.filter(({ state }) => state === 'discarded')).toMatchObject([

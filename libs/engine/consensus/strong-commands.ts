@@ -8,7 +8,7 @@ import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CommandDecider } from '../escrow/command-decider.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
-import { isReplaced } from '../ports/event-log.js';
+import { isReplaced, undecidedReason } from '../ports/event-log.js';
 import { type ShardState, checkStrongRead } from '../shard/shard-state.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
@@ -21,7 +21,6 @@ import type { FoundValues, ShardRead } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ResponseRoom } from './response-room.js';
 import { areOfOneMoment } from '../shard/partition-groups.js';
-import { undecidedReason } from '../shard/strong-shard.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface StrongCommandsParts {

@@ -339,7 +339,9 @@ export class EntityCheckpoints {
   ): Promise<TypedCheckpoint | undefined> {
     const { types, limits, clock } = this.context;
     const type = types.get(entity.type);
-    if (!type || type.consistency === 'strong') return undefined;
+    // A type that was moved has eventual events, whatever it declares.
+    const wasMoved = this.parts.workQueue.stateOf(shard)?.strong.moves.has(entity.type) === true;
+    if (!type || (type.consistency === 'strong' && !wasMoved)) return undefined;
     const pageSize = eventsAtOnce(
       type,
       { state: target.current, events: target.pending },

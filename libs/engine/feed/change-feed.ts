@@ -1,5 +1,5 @@
-import { dotKey, formatDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
-import { emptyVector, seqOf } from '@atoll/core/clocks/version-vector.js';
+import { dotKey, formatDot, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { emptyVector, includes, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { missingDependency } from '@atoll/core/sessions/dependencies.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
@@ -14,6 +14,8 @@ import type { Reader } from '../reads/reader.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { Sessions } from '../reads/sessions.js';
 import { isStorageError } from '../runtime/errors.js';
+import type { CommittedValue } from '../shard/committed-entities.js';
+import { toUndecided, type UndecidedEvent } from '../shard/strong-shard.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -29,14 +31,18 @@ export interface ChangeFeedParts {
 const stepEventsMax = 200;
 const stepBytesMax = 2 * 1024 * 1024;
 const unappliedRowsMax = 10_000;
+/** Discarded events read per command. Each leader may have discarded all events of a group. */
+const discardedRowsMax = 10_000;
 
 /**
  * The parts of an event that are needed to deliver it later. Many events may be unapplied for a long time, so
  * nothing else is kept.
  */
-type PendingChange = Pick<Event, 'dot' | 'entity' | 'dependencies' | 'resolves' | 'time'> & {
-  readonly changedFields: readonly string[];
-};
+type PendingChange = Pick<Event, 'dependencies' | 'resolves' | 'time'> &
+  Pick<UndecidedEvent, 'dot' | 'entity' | 'epoch' | 'last'> & {
+    readonly mutationId: string;
+    readonly changedFields: readonly string[];
+  };
 
 /** Which changes a feed delivers. Absent members do not restrict it. */
 export interface FeedFilter {
@@ -49,7 +55,7 @@ export interface FeedFilter {
  * memory, older ones from the log, so a slow consumer does not delay others.
  *
  * A causal change is delivered after its dependencies, in whatever shard they are. Unapplied events are
- * skipped and delivered when they have been applied. The position in a notice lies below all skipped events,
+ * skipped and delivered when they have been applied, or dropped when they are discarded. The position in a notice lies below all skipped events,
  * so that a feed which resumes from it, in any region, may repeat changes but never loses one.
  */
 export class ChangeFeed {
@@ -137,9 +143,11 @@ export class ChangeFeed {
         if (this.stopped) return true;
         const isApplied = !unapplied.has(dotKey(event.dot));
         if (isApplied && !(await this.areDependenciesDelivered(event, view))) break;
-        if (!isApplied) this.skip(shard, event);
+        const change = pendingChange(event);
+        const after = isApplied ? await this.valueAfter(shard, change) : undefined;
+        if (!isApplied) this.skip(shard, change);
         this.markDelivered(shard, event);
-        if (isApplied) await this.notify(shard, pendingChange(event));
+        if (after) await this.notify(shard, change, after);
         hasDelivered = true;
       }
     }
@@ -160,8 +168,9 @@ export class ChangeFeed {
     for (const events of this.skipped.get(shard)?.values() ?? []) {
       for (const event of events.values()) {
         if (unapplied.has(dotKey(event.dot)) || !(await this.areDependenciesDelivered(event, view))) continue;
+        const after = await this.valueAfter(shard, event);
         this.removeSkipped(shard, event.dot);
-        await this.notify(shard, event);
+        if (after) await this.notify(shard, event, after);
         hasDelivered = true;
       }
     }
@@ -197,11 +206,29 @@ export class ChangeFeed {
     return false;
   }
 
-  private async notify(shard: number, event: PendingChange): Promise<void> {
+  /**
+   * Read before the event counts as delivered, because the read may fail.
+   *
+   * @returns `undefined` if the feed has no notice for the event
+   * @throws LogUnavailable
+   */
+  private async valueAfter(shard: number, event: PendingChange): Promise<CommittedValue | undefined> {
     const { type = event.entity.type, id = event.entity.id } = this.filter;
-    if (event.entity.type !== type || event.entity.id !== id) return;
+    if (event.entity.type !== type || event.entity.id !== id) return undefined;
     const after = await this.parts.reader.committedValue(event.entity);
-    if (!after) return;
+    return after && !(await this.isDiscarded(shard, event, after.seen)) ? after : undefined;
+  }
+
+  /** Of an event that is not unapplied. Asks the database only if memory does not show that the event was applied. */
+  private async isDiscarded(shard: number, event: PendingChange, seen: VersionVector): Promise<boolean> {
+    const { dot, epoch, last = dot, mutationId } = event;
+    const strong = this.parts.workQueue.stateOf(shard)?.strong;
+    if (epoch === undefined ? includes(seen, dot) : strong?.statusIn(last, epoch) === 'decided') return false;
+    const rows = await this.context.log.discarded({ mutationIds: [mutationId], limit: discardedRowsMax });
+    return rows.some((row) => row.shard === shard && sameDot(row.dot, dot));
+  }
+
+  private async notify(shard: number, event: PendingChange, after: CommittedValue): Promise<void> {
     const own = event.dot.actor === this.context.log.identity.actor;
     const change = event.resolves?.length ? 'resolved' : own ? 'local' : 'remote';
     await this.deliver({
@@ -233,10 +260,10 @@ export class ChangeFeed {
     return this.parts.sessions.sign(position);
   }
 
-  private skip(shard: number, event: Event): void {
+  private skip(shard: number, event: PendingChange): void {
     const { actor, seq } = event.dot;
     const ofShard = getOrPut(this.skipped, shard, () => new Map<Actor, Map<number, PendingChange>>());
-    getOrPut(ofShard, actor, () => new Map<number, PendingChange>()).set(seq, pendingChange(event));
+    getOrPut(ofShard, actor, () => new Map<number, PendingChange>()).set(seq, event);
   }
 
   private removeSkipped(shard: number, { actor, seq }: Dot): void {
@@ -281,8 +308,9 @@ class UnappliedView {
   }
 }
 
-function pendingChange({ dot, entity, time, changes, dependencies, resolves }: Event): PendingChange {
+function pendingChange(event: Event): PendingChange {
+  const { time, changes, dependencies, resolves, mutation } = event;
   const changedFields = [...new Set(changes.map(({ field }) => field))].sort();
-  const kept = { dot, entity, time, changedFields };
+  const kept = { ...toUndecided(event), time, changedFields, mutationId: mutation.id };
   return { ...kept, ...(dependencies && { dependencies }), ...(resolves && { resolves }) };
 }

@@ -150,6 +150,9 @@ export interface MutationRow {
   readonly createdMillis: number;
 }
 
+/** An event is unapplied for this reason until it is decided or discarded. */
+export const undecidedReason = 'undecided';
+
 /** An event that is stored but not applied. */
 export interface UnappliedRow {
   readonly dot: Dot;
@@ -163,7 +166,7 @@ export interface UnappliedRow {
   readonly reason?: string;
 }
 
-/** A strong event that a new leader excluded. It is kept for operators and never applied (INV-11). */
+/** A strong event that a new leader excluded, or an event that had seen a lost one. It is kept for operators and never applied (INV-11). */
 export interface DiscardedRow {
   readonly dot: Dot;
   readonly entity: EntityRef;
@@ -411,7 +414,11 @@ export interface EventLog {
   ): Promise<readonly (string | null | undefined)[]>;
 
   /**
-   * Stored events of an entity that are not in `above`, applied or not, ordered by actor and sequence number.
+   * The events of an entity that are applied or wait to be applied, and are not in `above`, ordered by actor and sequence number.
+   * Everything that is computed from the log of an entity reads it here.
+   *
+   * Discarded and undecided events are left out, and do not count for the limit. A version vector cannot tell them from applied
+   * ones: it includes them as soon as a later event of their actor is applied (INV-11).
    *
    * @param limitPerActor default: all of them
    */
@@ -424,7 +431,7 @@ export interface EventLog {
   checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined>;
   /** Replaces the entity's checkpoint, unless that has more events. */
   saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
-  /** Stored events of an entity, the latest arrival first. */
+  /** For people: all stored events of an entity, also discarded ones, the latest arrival first. */
   entityHistory(entity: EntityRef, shard: number, page: ArrivalPage): Promise<readonly ArrivedEvent[]>;
   /** Committed events of one actor in one shard, in order. */
   range(range: EventRange): Promise<readonly StoredEvent[]>;

@@ -1,4 +1,4 @@
-import { includes } from '@atoll/core/clocks/version-vector.js';
+import { emptyVector, includes } from '@atoll/core/clocks/version-vector.js';
 import { sameDot } from '@atoll/core/clocks/dot.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
@@ -16,11 +16,11 @@ const eventsMax = 5_000;
  * @throws LogUnavailable
  */
 export async function removedValue(
-  log: Pick<EventLog, 'entityHistory'>,
+  log: Pick<EventLog, 'entityEvents'>,
   type: EntityType,
   { entity, shard, low, high }: Pick<ConflictRow, 'entity' | 'shard' | 'low' | 'high'>,
 ): Promise<JsonObject | undefined> {
-  const stored = await log.entityHistory(entity, shard, { limit: eventsMax + 1 });
+  const stored = await log.entityEvents(entity, shard, emptyVector, eventsMax + 1);
   const events = stored.map(({ event }) => event);
   const deletion = events.find(
     ({ kind, dot }) => kind === 'delete' && (sameDot(dot, low) || sameDot(dot, high)),

@@ -51,9 +51,6 @@ export function toUndecided({ dot, entity, epoch, group }: Event): UndecidedEven
   };
 }
 
-/** An event is unapplied for this reason until it is decided or discarded. */
-export const undecidedReason = 'undecided';
-
 /** An event is unapplied for this reason if its type was moved before it, and the move is not decided here yet. */
 export const movingReason = 'type_moving';
 

@@ -1,6 +1,5 @@
-import type { UnappliedRow } from '../ports/event-log.js';
+import { undecidedReason, type UnappliedRow } from '../ports/event-log.js';
 import { SortedSeqs } from './sorted-seqs.js';
-import { undecidedReason } from './strong-shard.js';
 
 /** Whether events that depend on this one have to wait. They do not wait for quarantined and undecided events. */
 export function isAwaited({ state, reason }: UnappliedRow): boolean {

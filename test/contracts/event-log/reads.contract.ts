@@ -1,6 +1,11 @@
 import { expect, test } from 'vitest';
 import type { StoredEvent } from '@atoll/core/events/event.js';
-import type { EntityRow, EventLog, StateRow } from '@atoll/engine/ports/event-log.js';
+import {
+  undecidedReason,
+  type EntityRow,
+  type EventLog,
+  type StateRow,
+} from '@atoll/engine/ports/event-log.js';
 import {
   cart,
   cursorRow,
@@ -96,6 +101,32 @@ export function readsContract(opened: Opened): void {
     ]);
     expect(await log.entityEvents({ type: 'other', id: '1' }, 0, new Map())).toEqual([]);
     expect(await log.entityEvents(cart('1'), 1, new Map())).toEqual([]);
+  });
+
+  test('leaves discarded and undecided events out of the events of an entity, but not out of its history', async () => {
+    const { log } = opened();
+    const entity = cart('1');
+    const dotAt = (seq: number) => ({ actor: otherActor, seq });
+    const discardedAt = (seq: number) => ({ dot: dotAt(seq), entity, epoch: '1.1', mutationId: `m-${seq}` });
+    await (
+      await Writer.of(log)
+    ).write({
+      events: [1, 2, 3, 4, 5].map((seq) => storedEvent({ dot: dotAt(seq), entity })),
+      discarded: [discardedAt(1)],
+      unapplied: [
+        { dot: dotAt(2), entity, state: 'pending', reason: undecidedReason },
+        { dot: dotAt(4), entity, state: 'pending', waitsFor: { actor: 'ap~c', seq: 1 } },
+        { dot: dotAt(5), entity, state: 'quarantined', reason: 'unknown_field' },
+      ],
+    });
+    await (await Writer.of(log, 1)).write({ discarded: [discardedAt(3)] });
+    const seqs = async (limit?: number): Promise<readonly number[]> =>
+      (await log.entityEvents(entity, 0, new Map(), limit)).map(({ event }) => event.dot.seq);
+    expect([await seqs(), await seqs(2)]).toEqual([
+      [3, 4, 5],
+      [3, 4],
+    ]);
+    expect(await log.entityHistory(entity, 0, { limit: 9 })).toHaveLength(5);
   });
 
   test('keeps the checkpoint of an entity that has the most events', async () => {

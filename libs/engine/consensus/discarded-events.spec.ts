@@ -1,0 +1,151 @@
+import { describe, expect, it } from 'vitest';
+import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
+import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { strongType } from '@atoll/simulation/strong-type.js';
+import { like, likesIn, returnTo } from '@atoll/simulation/world-steps.js';
+import { PeerUnavailable } from '../ports/peers.js';
+import type { ChangeNotice, Command } from '../ports/service.js';
+
+const regions = ['us', 'eu', 'ap'];
+const entity = { type: 'likes', id: 'a' };
+const fields = { count: { policy: counter() }, title: { policy: lastWriterWins() } };
+const types = new Map([['likes', strongType('likes', { fields })]]);
+const wait = { maxWaitMillis: 10_000 };
+
+const setTitle = (value: string): Pick<Command, 'operations'> => ({
+  operations: [{ field: 'title', op: 'set', value }],
+});
+
+async function led(more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
+  const world = await MemoryWorld.started({ regions, types, shards: 1, ...more });
+  await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), wait));
+  await world.run(world.region('us').handover(0, 'us', false));
+  await world.converged();
+  return world;
+}
+
+/** The leader us is cut off and stores a write. The next leader discards it, and adds 1. */
+async function discardWrite(world: MemoryWorld): Promise<void> {
+  world.links.isolate('us', ['eu', 'ap']);
+  const operations = [{ field: 'count', op: 'increment', by: 1_000 }, ...setTitle('discarded').operations];
+  await expect(like(world, 'us', 'a', { operations })).rejects.toThrow();
+  await world.run(world.region('eu').handover(0, 'eu', true));
+  await like(world, 'eu');
+  world.links.healAll();
+  await world.converged();
+  expect(await world.run(world.region('eu').discarded(10))).toHaveLength(1);
+}
+
+/** The count is 3. The entity's version includes the discarded event, because us has written it again. */
+async function movedToEventual(more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
+  const world = await led(more);
+  await discardWrite(world);
+  const move = { type: 'likes', to: 'eventual', isAbort: false, dryRun: false } as const;
+  await world.run(world.region('eu').moveType(move, { maxWaitMillis: 20_000 }));
+  await world.clock.advance(2_000);
+  await like(world, 'us');
+  await world.converged();
+  return world;
+}
+
+async function restartAll(world: MemoryWorld): Promise<void> {
+  for (const region of regions) await world.restart(region);
+  await world.clock.advance(5_000);
+}
+
+async function whileCutOff(world: MemoryWorld, write: () => Promise<unknown>): Promise<void> {
+  world.links.isolate('us', ['eu', 'ap']);
+  await write();
+  world.links.healAll();
+  await world.converged();
+}
+
+function likeInTwoRegions(world: MemoryWorld): Promise<void> {
+  const mutationId = world.newMutationId('us');
+  return whileCutOff(world, async () => {
+    for (const region of ['us', 'eu']) await like(world, region, 'a', { mutationId });
+  });
+}
+
+async function counts(world: MemoryWorld): Promise<readonly unknown[]> {
+  return Promise.all(regions.map((region) => likesIn(world, region)));
+}
+
+describe('a discarded strong write', () => {
+  it('has no effect when a retried command rebuilds its entity', async () => {
+    const world = await movedToEventual();
+    await restartAll(world);
+    await likeInTwoRegions(world);
+    expect(await counts(world)).toEqual([4, 4, 4]);
+  });
+
+  it('is in no checkpoint of its long history', async () => {
+    const limits = { rebuildEventsMax: 4, tailEventsMax: 4, checkpointEvents: 4 };
+    const world = await movedToEventual({ limits });
+    for (let written = 0; written < 20; written += 1) await like(world, 'us');
+    await world.clock.advance(5_000);
+    await restartAll(world);
+    await likeInTwoRegions(world);
+    expect(await counts(world)).toEqual([24, 24, 24]);
+    for (const { checkpoints } of world.databases.values()) expect(checkpoints.size).toBe(1);
+  });
+
+  it('is not in the value that a delete has removed', async () => {
+    const world = await movedToEventual();
+    await whileCutOff(world, async () => {
+      await like(world, 'us', 'a', { kind: 'delete', operations: [] });
+      await like(world, 'eu');
+    });
+    for (const region of regions) {
+      const [conflict] = await world.run(world.region(region).conflicts({ entity, limit: 9 }));
+      expect(await world.run(world.region(region).removedValue(conflict!))).toEqual({
+        count: 3,
+        title: null,
+      });
+    }
+  });
+
+  it('is in no feed, whether that follows the changes or resumes later', async () => {
+    const world = await led();
+    const follow = (region: string, from: { readonly after?: string } = {}) => {
+      const notices: ChangeNotice[] = [];
+      const feed = world.region(region).changes(from, async (notice) => void notices.push(notice));
+      return { feed, notices };
+    };
+    const following = regions.map((region) => follow(region));
+    const after = await world.run(following[0]!.feed.started);
+    await discardWrite(world);
+    await world.clock.advance(2_000);
+    await world.restart('ap');
+    const resumed = regions.map((region) => follow(region, { after }));
+    await world.clock.advance(2_000);
+    for (const { notices } of [...following, ...resumed])
+      expect(notices.map(({ changedFields }) => changedFields)).toEqual([['count']]);
+  });
+
+  it('does not quarantine a later write of its region where both arrive before the decision', async () => {
+    let isHeld = false;
+    const world = await movedToEventual({
+      observe: (region, ports) => {
+        const fetch = ports.peers.fetch.bind(ports.peers);
+        ports.peers.fetch = (from, range) =>
+          isHeld && region === 'ap' && range.actor !== 'us~1'
+            ? Promise.reject(new PeerUnavailable(from))
+            : fetch(from, range);
+        return ports;
+      },
+    });
+    isHeld = true;
+    const resume = world.pauseDeliveries('ap');
+    const nowMillis = (): number => world.clock.wallMillis();
+    await returnTo(world, new MemoryDatabase({ region: 'ap', actor: 'ap~1', shards: 1, nowMillis }));
+    const stored = (region: string): number => world.storedOf(region, 'us', 'likes', 'a');
+    await world.clock.until(() => stored('ap') === stored('us'), 'ap stores the events of us');
+    expect(await world.run(world.region('ap').quarantine(9))).toEqual([]);
+    isHeld = false;
+    resume();
+    await world.clock.until(() => world.region('ap').refusal === undefined, 'ap has joined');
+    expect(await counts(world)).toEqual([3, 3, 3]);
+  });
+});
