@@ -296,6 +296,14 @@ export class MemoryEventLog implements EventLog {
     }));
   }
 
+  async listStates(type: string, after: string | undefined, limit: number): Promise<readonly StateRow[]> {
+    return [...this.database.entities.values()]
+      .filter(({ entity }) => entity.type === type && compareBytes(entity.id, after ?? '') > 0)
+      .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
+      .slice(0, limit)
+      .map(({ entity, shard, state }) => ({ entity, shard, state }));
+  }
+
   async discarded(query: {
     readonly mutationIds?: readonly string[];
     readonly limit: number;

@@ -97,6 +97,26 @@ export async function states(
   return found;
 }
 
+const readStatePage: Statement = {
+  name: 'atoll_list_states',
+  text: `select type, id, shard, state from atoll.entity where type = $1 and id > $2 order by id limit $3::int8`,
+  binaryColumns: [false, false, false, true],
+};
+
+export async function listStates(
+  connections: Connections,
+  type: string,
+  after: string | undefined,
+  limit: number,
+): Promise<readonly StateRow[]> {
+  const rows = await connections.runBinary(readStatePage, [
+    (to) => to.text(type, 'utf8'),
+    (to) => to.text(after ?? '', 'utf8'),
+    (to) => to.int64(limit),
+  ]);
+  return rows.map(readState);
+}
+
 const readEntityPage: Statement = {
   name: 'atoll_list_entities',
   text: `

@@ -242,6 +242,8 @@ export class PostgresEventLog implements EventLog {
     mapErrors(entityReads.states(this.pools.brief, ...args), readError);
   readonly listEntities: EventLog['listEntities'] = (...args) =>
     mapErrors(entityReads.listEntities(this.pools.reads, ...args));
+  readonly listStates: EventLog['listStates'] = (...args) =>
+    mapErrors(entityReads.listStates(this.pools.reads, ...args));
 
   // Events
 

@@ -111,6 +111,8 @@ export type HistoryRequest =
 export interface AddedEvents extends ConflictSubject {
   /** Without their long values if the history is. */
   readonly added: readonly Event[];
+  /** A field has another policy now, and the added events are all events. Known conflicts are recorded again. */
+  readonly isOutdated?: boolean;
   /** Of the entity's state before the added events. */
   readonly copies: CopiesByDot;
   readonly stable: VersionVector;
@@ -189,7 +191,8 @@ export function* findConflictsAgain(
   for (const conflict of conflicts) {
     const { id, resolutions } = conflict;
     const earlier = before.get(id);
-    if (earlier === undefined) found.push({ ...(rows.get(id) as ConflictRow), resolutions });
+    if (earlier === undefined || input.isOutdated)
+      found.push({ ...(rows.get(id) as ConflictRow), resolutions });
     else if (!areEqual(earlier.resolutions, resolutions)) resolved.push(conflict);
     before.delete(id);
   }

@@ -216,14 +216,16 @@ export class ShardBatch {
 
   /** All changes of the batch as one commit; `undefined` if there are none. @throws Missing */
   toCommit(): ShardCommit | undefined {
-    if (this.events.length === 0 && !this.unapplied.hasChanged && !this.strong.hasChanged) return undefined;
+    const entities = this.entities.changed();
+    const hasChanged = entities.length > 0 || this.unapplied.hasChanged || this.strong.hasChanged;
+    if (this.events.length === 0 && !hasChanged) return undefined;
     return {
       shard: this.committed.shard,
       fence: this.committed.fence,
       lastSeq: this.cursor(this.context.ownActor).stored,
       hybridFloorMillis: this.clock.wallMillis,
       events: this.events,
-      entities: this.entities.changed().map((entity) => entity.toRow()),
+      entities: entities.map((entity) => entity.toRow()),
       cursors: this.cursorRows(),
       ...this.mutations.rows(),
       unapplied: this.unapplied.addedRows(),

@@ -99,7 +99,7 @@ export class WorkingEntity {
     this.cachedEvents = loaded?.events ?? cached?.tail ?? [];
     this.cachedBytes = loaded ? bytesOf(loaded.events) : (cached?.tailBytes ?? 0);
     this.previousIndex = loaded ? undefined : cached?.index;
-    this.prepared = context.data.preparedConflicts(this.key);
+    this.prepared = this.isOutdated ? undefined : context.data.preparedConflicts(this.key);
     if (this.isOutdated) {
       // Everything is applied again.
       this.waiting = [...this.eventsAbove(emptyVector)].sort(
@@ -234,7 +234,8 @@ export class WorkingEntity {
     copies: CopiesByDot,
   ): ConflictChanges {
     const first = added.find((event) => this.isReceived(event));
-    const input = { ...this.subject(type), added, copies: this.state.copies, stable: this.context.stable };
+    const { isOutdated, state, context } = this;
+    const input = { ...this.subject(type), added, isOutdated, copies: state.copies, stable: context.stable };
     const changes =
       this.preparedChanges(type, added, copies) ?? this.answer(findConflictsAgain(input), first);
     this.conflicts.replace(type, copies, changes.conflicts);

@@ -187,7 +187,7 @@ export class BatchLoader {
       stored.map(({ event }) => event),
       state.seen,
     );
-    if (hasUnreadable(applied)) return data.markUnreadable(key);
+    if (hasUnreadable(type, applied)) return data.markUnreadable(key);
     data.addTail(key, above, applied);
   }
 
@@ -198,7 +198,7 @@ export class BatchLoader {
    * @throws LogUnavailable
    */
   async loadAhead({ items, queues }: ShardWork, { data, stable }: BatchContext, type: string): Promise<void> {
-    const { log, telemetry } = this.context;
+    const { log, telemetry, types } = this.context;
     const isOfType = ({ entity }: { readonly entity: EntityRef }): boolean => entity.type === type;
     for (const { key, entity } of items.flatMap(subjectsOf).filter(isOfType)) {
       const cached = data.entity(key);
@@ -222,7 +222,8 @@ export class BatchLoader {
         stored.map(({ event }) => event),
         cached.state.seen,
       );
-      if (stored.length < eventsAheadMax && !hasUnreadable(applied)) data.addTail(key, above, applied);
+      if (stored.length < eventsAheadMax && !hasUnreadable(types.get(type), applied))
+        data.addTail(key, above, applied);
     }
   }
 

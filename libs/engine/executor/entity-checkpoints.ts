@@ -353,6 +353,7 @@ export class EntityCheckpoints {
       const { above, limit } = step.value;
       const events = await this.read(shard, entity, above, limit);
       checkReadable(
+        type,
         entity,
         events.filter(({ dot }) => includes(target.current.seen, dot)),
       );

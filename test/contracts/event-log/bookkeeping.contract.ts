@@ -113,7 +113,7 @@ export function bookkeepingContract(opened: Opened): void {
     });
     expect(await log.conflict('a')).toEqual(conflictRow('a', { resolutions, detectedMillis: 5 }));
     expect(await log.conflicts({ limit: 10, onlyUnresolved: true })).toEqual([await log.conflict('a')]);
-    const again = conflictRow('a', { lowChange: 'fuller', resolutions: resolutionBy(by) });
+    const again = conflictRow('a', { policy: 'revised', lowChange: 'fuller', resolutions: resolutionBy(by) });
     await writer.write({
       conflicts: [again],
       resolvedConflicts: [{ id: 'b', resolutions: resolutionBy(null) }],

@@ -343,6 +343,15 @@ export function readsContract(opened: Opened): void {
     ]);
   });
 
+  test('lists the states of a type in pages, also of entities that do not exist', async () => {
+    const { log } = opened();
+    const rows = [entityRow(cart('B')), { ...entityRow(cart('a')), value: null }, entityRow(cart('ä'))];
+    await (await Writer.of(log)).write({ entities: [entityRow({ type: 'carts', id: 'c' }), ...rows] });
+    const states = rows.map(({ entity, shard, state }) => ({ entity, shard, state }));
+    expect(await log.listStates('cart', undefined, 2)).toEqual(states.slice(0, 2));
+    expect(await log.listStates('cart', 'a', 9)).toEqual(states.slice(2));
+  });
+
   test('marks listed entities that have a quarantined event', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);

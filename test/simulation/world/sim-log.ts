@@ -100,6 +100,7 @@ export class SimLog implements EventLog {
   readonly unapplied: EventLog['unapplied'] = (...args) => this.call(() => this.inner.unapplied(...args));
   readonly listEntities: EventLog['listEntities'] = (...args) =>
     this.call(() => this.inner.listEntities(...args));
+  readonly listStates: EventLog['listStates'] = (...args) => this.call(() => this.inner.listStates(...args));
   readonly conflicts: EventLog['conflicts'] = (...args) => this.call(() => this.inner.conflicts(...args));
   readonly countConflicts: EventLog['countConflicts'] = (...args) =>
     this.call(() => this.inner.countConflicts(...args));

@@ -330,7 +330,7 @@ const conflicts: TableWrite = {
       new.resolutions::json, new.detected_millis
     from ${rows} where ${isFenceHeld}
     on conflict (id) do update
-    set low_change = excluded.low_change, high_change = excluded.high_change,
+    set policy = excluded.policy, low_change = excluded.low_change, high_change = excluded.high_change,
         resolved_actor = excluded.resolved_actor, resolved_seq = excluded.resolved_seq,
         resolutions = excluded.resolutions`,
   addRows: (commit, idOf, push) => {
