@@ -48,12 +48,13 @@ const levelsAboveChange = 3;
  * more than the text itself.
  */
 export function encodeEvent(event: Event): string {
-  const { dot, entity, time, mutation, acks, caller, dependencies, epoch } = event;
+  const { dot, entity, time, mutation, acks, caller, dependencies, description, epoch } = event;
   const { group, noop, note, observed, phase, resolves, trace, unread } = event;
   let text = `{${acks === undefined ? '' : '"acks":true,'}"actor":"${escaped(dot.actor)}"`;
   if (caller !== undefined) text += `,"caller":"${escaped(caller)}"`;
   text += `,"changes":[${changesText(event.changes)}],"context":${vectorText(event.context)}`;
   if (dependencies) text += `,"dependencies":${canonicalText(encodeDependencies(dependencies))}`;
+  if (description !== undefined) text += `,"description":${canonicalText(description)}`;
   if (epoch !== undefined) text += `,"epoch":${quoted(epoch)}`;
   if (group) text += `,"group":[${group.index},${group.size}]`;
   text +=
@@ -254,6 +255,7 @@ type OptionalParts = Pick<
   | 'note'
   | 'observed'
   | 'dependencies'
+  | 'description'
   | 'resolves'
   | 'epoch'
   | 'group'
@@ -290,6 +292,7 @@ function readOptional(json: JsonObject): OptionalParts | undefined {
     if (!dependencies) return undefined;
     parts.dependencies = dependencies;
   }
+  if (json.description !== undefined) parts.description = json.description;
   if (json.resolves !== undefined) {
     if (!isArray(json.resolves) || !json.resolves.every((id) => isText(id, conflictIdLengthMax)))
       return undefined;

@@ -65,6 +65,11 @@ export interface Event {
   readonly kind: 'update' | 'delete';
   readonly schemaVersion: number;
   readonly changes: readonly FieldChange[];
+  /**
+   * The type and those changed fields that the stream may not have described before (PROTOCOL §12). Not checked by the decoder: see
+   * `descriptionIn`.
+   */
+  readonly description?: Json;
   /** Causal context: the entity's `seen` vector in the region that created the event. */
   readonly context: VersionVector;
   /**

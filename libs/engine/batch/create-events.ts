@@ -13,6 +13,7 @@ import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import type { Hashing } from '../ports/record-auth.js';
+import type { BatchDescriptions } from './batch-descriptions.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
 import { isLost, type MutationRow } from '../ports/event-log.js';
@@ -36,6 +37,7 @@ export interface CreationContext {
   readonly strong: BatchStrongLog;
   readonly moves: BatchTypeMoves;
   readonly unapplied: BatchUnapplied;
+  readonly descriptions: Pick<BatchDescriptions, 'missing'>;
   readonly entity: (ref: EntityRef, key: string) => WorkingEntity;
   /** Records of the command's mutation id. */
   readonly mutations: readonly MutationRow[];
@@ -128,6 +130,8 @@ function createEvent(batch: CreationContext, part: PreparedCommand, place: Place
   const { phase } = batch.moves.modeOf(type);
   if (consistency === 'strong') event.epoch = batch.strong.epoch;
   if (phase > 0) event.phase = phase;
+  const description = batch.descriptions.missing(type, event.changes);
+  if (description !== undefined) event.description = description;
   const unreadable = findUnreadablePart(event);
   if (unreadable !== undefined)
     return refuse(

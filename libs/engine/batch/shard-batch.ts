@@ -11,6 +11,7 @@ import type { CursorRow, MutationRow, ShardCommit, UnappliedRow } from '../ports
 import { isTypeMovesEntity } from '@atoll/core/consensus/records.js';
 import { BatchTypeMoves } from './batch-type-moves.js';
 import { BatchStrongLog } from './batch-strong-log.js';
+import { BatchDescriptions } from './batch-descriptions.js';
 import { BatchEntities } from './batch-entities.js';
 import { EventApplier } from './event-applier.js';
 import type { WorkingEntity } from './working-entity.js';
@@ -51,6 +52,7 @@ export class ShardBatch {
   private readonly entities: BatchEntities;
   private readonly mutations: BatchMutations;
   private readonly unapplied: BatchUnapplied;
+  private readonly descriptions: BatchDescriptions;
   private readonly forked = new Map<Actor, Dot>();
 
   constructor(
@@ -60,6 +62,7 @@ export class ShardBatch {
     this.clock = committed.clock;
     this.mutations = new BatchMutations(committed.shard, context);
     this.unapplied = new BatchUnapplied(committed.unapplied);
+    this.descriptions = new BatchDescriptions(committed.described);
     this.entities = new BatchEntities(committed.shard, context, this.counts);
     const storedEvent = (dot: Dot): Event => this.storedEvent(dot);
     this.applier = new EventApplier(context, this.unapplied, {
@@ -127,7 +130,7 @@ export class ShardBatch {
   }
 
   private execute(command: PreparedCommand, mutations: readonly MutationRow[]): CommandDecision {
-    const { context, clock, strong, moves, unapplied } = this;
+    const { context, clock, strong, moves, unapplied, descriptions } = this;
     const created = createEvents(
       {
         shard: this.committed.shard,
@@ -136,6 +139,7 @@ export class ShardBatch {
         strong,
         moves,
         unapplied,
+        descriptions,
         mutations,
         head: this.cursor(context.ownActor),
         entity: (entity, key) => this.entities.rebuilt(entity, key),
@@ -158,6 +162,8 @@ export class ShardBatch {
     const { event } = stored;
     this.store(stored);
     this.mutations.add(event);
+    const type = event.description === undefined ? undefined : this.context.types.get(event.entity.type);
+    if (type) this.descriptions.add(type, event.changes);
     if (event.epoch !== undefined) this.strong.addUndecided(event);
     else this.entities.apply(event, []);
   }
@@ -245,6 +251,7 @@ export class ShardBatch {
     committed.fence = { ...committed.fence, batch: committed.fence.batch + 1, lastSeq: commit.lastSeq };
     committed.clock = this.clock;
     this.unapplied.afterCommit(committed.unapplied);
+    this.descriptions.afterCommit();
     for (const { id } of commit.mutations) committed.mutations.add(id);
     for (const { actor, stored, hash, applied } of commit.cursors)
       committed.cursors.set(actor, { stored, hash, applied });

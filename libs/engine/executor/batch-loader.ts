@@ -82,6 +82,10 @@ export class BatchLoader {
       const of = this.emptyData(state.shard);
       data.set(one, of);
       for (const item of one.items) {
+        // Before the events are stored: a database that has an event also has the description in it.
+        if (item.kind === 'event')
+          for (const { event } of eventsOf(item))
+            if (event.description !== undefined) await this.context.knownTypes.learnFromEvent(event);
         const subjects = subjectsOf(item);
         for (const subject of subjects)
           wanted.push({ data: of, subject, isNew: isSurelyNew(state, item, subject) });

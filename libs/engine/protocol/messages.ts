@@ -1,8 +1,6 @@
 import {
-  anyJson,
   anyObject,
   count,
-  custom,
   flag,
   list,
   Malformed,
@@ -20,8 +18,7 @@ import {
 } from '@atoll/core/encoding/codec.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { isDeclarableName } from '@atoll/core/entity/entity-type.js';
-import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
+import { declaredName, typeDescription } from '@atoll/core/entity/description-codec.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { eventDepthMax } from '@atoll/core/events/event-codec.js';
 import { shardsMax } from '@atoll/core/events/sharding.js';
@@ -125,40 +122,6 @@ const shardRequest = {
   /** Asks whether the receiver has removed a region too. */
   removal: { shard, region },
 };
-
-const declaredName = custom('the name of a type or field', {
-  write: (name: string) => name,
-  read: (json) => (typeof json === 'string' && isDeclarableName(json) ? json : undefined),
-});
-
-/** Levels of maps in a field, and of the options of a policy. */
-const policyDepthMax = 32;
-
-const fieldDescription = pair(
-  declaredName,
-  object({
-    policy: anyJson(policyDepthMax),
-    fallback: anyJson(eventDepthMax),
-    isLearned: optional(flag),
-    revision: optional(count()),
-    declared: optional(anyJson(policyDepthMax)),
-  }),
-);
-
-const typeDescription = mapped(
-  object({
-    name: declaredName,
-    schemaVersion: count(),
-    onDelete: oneOf('update-wins', 'delete-wins'),
-    consistency,
-    partitionBy: optional(object({ idBefore: text(64, 1) })),
-    fields: list(fieldDescription, 10_000),
-  }),
-  {
-    write: (type: TypeDescription) => ({ ...type, fields: Object.entries(type.fields) }),
-    read: (type): TypeDescription => ({ ...type, fields: Object.fromEntries(type.fields) }),
-  },
-);
 
 /** Entities of one shard to read from its leader. As many as a page of a list may have. */
 const shardRead = object({ shard, entities: list(object(entityFields), 1_000) });

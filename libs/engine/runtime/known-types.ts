@@ -1,17 +1,21 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { membershipType } from '@atoll/core/consensus/records.js';
 import { withoutSchemas } from '@atoll/core/crdt/from-description.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import { descriptionIn } from '@atoll/core/entity/description-codec.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { withDescription } from '@atoll/core/entity/known-types.js';
 import {
   describeType,
+  findDifferences,
   joinDescriptions,
   joinPolicies,
   type FieldDescription,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
+import type { Event } from '@atoll/core/events/event.js';
 import type { EventLog } from '../ports/event-log.js';
 import type { Hashing } from '../ports/record-auth.js';
 
@@ -141,6 +145,23 @@ export class KnownTypes {
     for (const { name } of learnable) this.update(name);
   }
 
+  /**
+   * Stores and then uses the description in an event of another database. The event may be old, so it says nothing about what the code
+   * of its region declares now.
+   *
+   * @throws LogUnavailable
+   */
+  async learnFromEvent(event: Event): Promise<void> {
+    const description = descriptionIn(event);
+    if (!description || !this.isNew(learnedFrom(undefined, description))) return;
+    const before = this.stored.get(description.name);
+    if (before && findDifferences(before, description).some(({ field }) => field === undefined)) return;
+    const added = this.withinLimits(regionOf(event.dot.actor), [description])
+      .map((one) => this.withoutLoneRevisions(learnedFrom(undefined, one)))
+      .filter((one) => this.isNew(one));
+    if (added.length > 0) await this.storeAndUse(added);
+  }
+
   /** The descriptions, one per type, without the types and fields for which there is no room. */
   private withinLimits(region: string, descriptions: readonly TypeDescription[]): readonly TypeDescription[] {
     let typesLeft = typesMax - this.known.size;
@@ -247,8 +268,12 @@ function lengthOf(json: Json | undefined): number {
   return json === undefined ? 0 : canonicalText(json).length;
 }
 
-/** The description as the database of another region stores it. */
-function learnedFrom(region: string, { fields, ...type }: TypeDescription): TypeDescription {
+/**
+ * The description as the database of another region stores it.
+ *
+ * @param region `undefined`: it is not known what the code of the describing region declares
+ */
+function learnedFrom(region: string | undefined, { fields, ...type }: TypeDescription): TypeDescription {
   const learned = Object.entries(fields).map(([name, field]): [string, FieldDescription] => {
     const { policy, fallback, isLearned, revision, declared = isLearned === true ? null : policy } = field;
     return [
@@ -257,7 +282,7 @@ function learnedFrom(region: string, { fields, ...type }: TypeDescription): Type
         policy,
         fallback,
         isLearned: true,
-        others: { [region]: declared },
+        ...(region !== undefined && { others: { [region]: declared } }),
         ...(revision !== undefined && { revision }),
       },
     ];

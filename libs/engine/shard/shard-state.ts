@@ -40,6 +40,8 @@ export interface ShardState {
   leaseUntilMillis: number;
   readonly strong: StrongShard;
   readonly mutations: KnownMutations;
+  /** The fields that events of this owner have described. A type that changes is another object, so it is described again. */
+  readonly described: WeakMap<EntityType, ReadonlySet<string>>;
   actors: ShardActors;
   /** False while the database may have forgotten votes, or events that this region had confirmed (PROTOCOL §9). */
   mayVote: boolean;
@@ -89,6 +91,7 @@ export function createShardState(
     leaseUntilMillis,
     strong,
     mutations,
+    described: new WeakMap(),
     actors: image.actors,
     mayVote: image.actors.isJoined,
     mayReceive: image.actors.isJoined,
