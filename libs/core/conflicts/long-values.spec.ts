@@ -50,3 +50,8 @@ it('keeps a value different from the digest of another one', () => {
   const imitation = shortened(['title', replaced!.change]);
   expect(imitation.changes[0]?.change).not.toEqual(replaced?.change);
 });
+
+it('drops a description, without making the event one that has to be read again', () => {
+  const event = { changes: [{ field: 'views', change: 2 }] } as unknown as Event;
+  expect(withoutLongValues(type, { ...event, description: 'long' }, { digest })).toEqual(event);
+});

@@ -39,7 +39,10 @@ export function withoutLongValues(
     if (change === undefined) return one;
     return { ...one, change: policy.writeChange(policy.withValues?.(change, replace)) };
   });
-  return isShort ? { ...event, changes, isShort } : event;
+  // A description can be long too, and no conflict depends on it.
+  const { description, ...rest } = event;
+  if (isShort) return { ...rest, changes, isShort };
+  return description === undefined ? event : rest;
 }
 
 export function isShortEvent(event: Event | ShortEvent): event is ShortEvent {

@@ -67,7 +67,10 @@ export function describeInEvent(type: EntityType, names: readonly string[]): Jso
 }
 
 /** @returns `undefined` if the event has no description of its own type. A malformed one is ignored. */
-export function descriptionIn({ entity, description }: Event): TypeDescription | undefined {
+export function descriptionIn({
+  entity,
+  description,
+}: Pick<Event, 'entity' | 'description'>): TypeDescription | undefined {
   if (description === undefined) return undefined;
   try {
     const described = typeDescription.decode(description);

@@ -50,8 +50,16 @@ export type CreatedEvents =
 /**
  * Creates one event for each part of a command, with consecutive sequence numbers. If one part is refused, the command
  * is refused as a whole (PROTOCOL §8).
+ *
+ * Descriptions never make a command too large. If they do not fit, the next events that change the fields have them.
  */
 export function createEvents(batch: CreationContext, command: PreparedCommand): CreatedEvents {
+  const created = createGroup(batch, command);
+  if (created.kind === 'created' || created.error.code !== 'too_large') return created;
+  return createGroup({ ...batch, descriptions: { missing: () => undefined } }, command);
+}
+
+function createGroup(batch: CreationContext, command: PreparedCommand): CreatedEvents {
   const { isClockTrusted, nowMillis, limits } = batch.context;
   if (!isClockTrusted)
     return refuse('clock_out_of_bounds', 'the clock of this region differs too much from the other regions');
@@ -66,7 +74,7 @@ export function createEvents(batch: CreationContext, command: PreparedCommand): 
     const group = parts.length > 1 ? { index, size: parts.length } : undefined;
     clock = tick(clock, nowMillis);
     seq += 1;
-    const created = createEvent(batch, part, { seq, prev, clock, group, consistency });
+    const created = createEvent(batch, part, { seq, prev, clock, group, earlier: events, consistency });
     if (created.kind === 'refused') return group ? withPathOf(created, index) : created;
     const { stored } = created;
     prev = stored.hash;
@@ -89,6 +97,8 @@ interface Place {
   readonly prev: string;
   readonly clock: HybridClock;
   readonly group: Event['group'];
+  /** The events of its group before it. */
+  readonly earlier: readonly StoredEvent[];
   /** How the command came here. Its type must be written in the same way. */
   readonly consistency: Consistency;
 }
@@ -130,7 +140,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, place: Place
   const { phase } = batch.moves.modeOf(type);
   if (consistency === 'strong') event.epoch = batch.strong.epoch;
   if (phase > 0) event.phase = phase;
-  const description = batch.descriptions.missing(type, event.changes);
+  const description = batch.descriptions.missing(type, event.changes, place.earlier);
   if (description !== undefined) event.description = description;
   const unreadable = findUnreadablePart(event);
   if (unreadable !== undefined)

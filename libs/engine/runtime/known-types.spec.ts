@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { typeDescription } from '@atoll/core/entity/description-codec.js';
 import type { Field } from '@atoll/core/entity/entity-type.js';
 import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
@@ -40,6 +41,38 @@ it('keeps a field that was learned while a slow read of the stored descriptions 
   slowRead.resolve();
   await reading;
   expect(fieldsOfLikes(types)).toEqual(['count', 'title', 'views']);
+});
+
+describe('the description in an event', () => {
+  const eventOf = (region: string, description: TypeDescription) => ({
+    dot: { actor: `${region}~1`, seq: 1 },
+    entity: { type: 'likes', id: '1' },
+    description: typeDescription.encode(description),
+  });
+  const policyOf = (types: KnownTypes, field: string): string | undefined =>
+    types.ofUsers.get('likes')!.fields.get(field)?.policy.name;
+
+  it('is ignored if its region was removed', async () => {
+    const types = await started();
+    await types.learnFromEvent(
+      eventOf('removed', described('likes', { views: { policy: lastWriterWins() } })),
+    );
+    await types.learnFromEvent(eventOf('eu', described('likes', { views })));
+    expect(policyOf(types, 'views')).toBe(counter().name);
+  });
+
+  it('does not bring back a policy that a revision has replaced', async () => {
+    const types = await started();
+    await types.learn('ap', [described('likes', { views: { ...views, revision: 1 } })]);
+    await types.learnFromEvent(eventOf('eu', described('likes', { views: { policy: lastWriterWins() } })));
+    expect(policyOf(types, 'views')).toBe(counter().name);
+  });
+
+  it('cannot replace a declared policy by claiming a revision', async () => {
+    const types = await started();
+    await types.learnFromEvent(eventOf('eu', described('likes', { title: { ...views, revision: 9 } })));
+    expect(policyOf(types, 'title')).toBe(lastWriterWins().name);
+  });
 });
 
 describe('a faulty region', () => {

@@ -147,16 +147,18 @@ export class KnownTypes {
 
   /**
    * Stores and then uses the description in an event of another database. The event may be old, so it says nothing about what the code
-   * of its region declares now.
+   * of its region declares now. Events of a removed region are ignored: it may have lost a dispute, and the region that passes them
+   * on has the descriptions.
    *
    * @throws LogUnavailable
    */
-  async learnFromEvent(event: Event): Promise<void> {
-    const description = descriptionIn(event);
+  async learnFromEvent(event: Pick<Event, 'dot' | 'entity' | 'description'>): Promise<void> {
+    const region = regionOf(event.dot.actor);
+    const description = this.parts.members.includes(region) ? descriptionIn(event) : undefined;
     if (!description || !this.isNew(learnedFrom(undefined, description))) return;
     const before = this.stored.get(description.name);
     if (before && findDifferences(before, description).some(({ field }) => field === undefined)) return;
-    const added = this.withinLimits(regionOf(event.dot.actor), [description])
+    const added = this.withinLimits(region, [description])
       .map((one) => this.withoutLoneRevisions(learnedFrom(undefined, one)))
       .filter((one) => this.isNew(one));
     if (added.length > 0) await this.storeAndUse(added);

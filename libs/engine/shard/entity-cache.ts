@@ -156,10 +156,13 @@ export class EntityCache {
 
 const noEvents: readonly Event[] = [];
 
-/** The length of all texts in the changes of events. The rest of an event is small. */
+/** The length of all texts in the changes and descriptions of events. The rest of an event is small. */
 export function bytesOf(events: readonly Event[]): number {
   let bytes = 0;
-  for (const { changes } of events) for (const { change } of changes) bytes += textLengthOf(change);
+  for (const { changes, description = null } of events) {
+    bytes += textLengthOf(description);
+    for (const { change } of changes) bytes += textLengthOf(change);
+  }
   return bytes;
 }
 
