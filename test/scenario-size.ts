@@ -2,7 +2,7 @@
  * Suites named `*.scenario.spec.ts` have two sizes with the same tests. The full size, which `npm run test:scenarios` runs, only has
  * larger numbers: more entities, more faults, longer runs.
  */
-export const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
+const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 
 /** Picks the value for the size that runs. */
 export function sized<T>(values: { readonly short: T; readonly full: T }): T {
