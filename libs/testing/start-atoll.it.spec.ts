@@ -94,8 +94,8 @@ describe('regions of a test', () => {
     await expect(atoll.failOver('us')).rejects.toThrow('Postgres of us has no standby any more');
   });
 
-  it('do not watch the declaration', () => {
-    expect(progress.join('\n')).toContain('Everything runs until');
+  it('do not watch the declaration', async () => {
+    await expect.poll(() => progress.join('\n')).toContain('Everything runs until');
     expect(progress.join('\n')).not.toContain('Watching');
   });
 
