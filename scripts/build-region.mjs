@@ -3,16 +3,17 @@
  *
  * It reads the TypeScript sources and checks no types, so the image is built without the compiler.
  */
+import { readdir, rm } from 'node:fs/promises';
 import { join, relative, resolve } from 'node:path';
 import { licences } from './licences.mjs';
 import { root } from './node.mjs';
 
 const folder = join(root, 'apps', 'region');
-const dir = join(folder, 'dist', 'bundle');
+export const regionBundle = join(folder, 'dist', 'bundle');
 
 /**
  * These stay installed packages: they read files beside their code, or are loaded or patched through `require`. The `dependencies`
- * of `@atoll/region` are the packages that the bundle loads, and its `devDependencies` are those in the bundle.
+ * of `@atoll/region` are the packages that the bundle loads. Its `devDependencies` are in the bundle, or build it.
  */
 const installed = /^(@grpc\/|kafkajs$|@platformatic\/wasm-utils$)/;
 
@@ -38,8 +39,8 @@ export async function buildRegion() {
     plugins: [lighterKafkaClient(), licences(), schemaPackage(), sourceLines()],
     onLog: (level, log, handle) => handle(log.code === 'UNRESOLVED_IMPORT' ? 'error' : level, log),
   });
-  await bundle.write({
-    dir,
+  const { output } = await bundle.write({
+    dir: regionBundle,
     chunkFileNames: '[name].js',
     keepNames: true,
     comments: false,
@@ -48,6 +49,14 @@ export async function buildRegion() {
     sourcemapExcludeSources: true,
   });
   await bundle.close();
+  await removeFilesExcept(new Set(output.map(({ fileName }) => fileName)));
+}
+
+/** Runs after the bundle is written, because a region may start during the build. The folder of the compile cache stays. */
+async function removeFilesExcept(written) {
+  for (const entry of await readdir(regionBundle, { withFileTypes: true })) {
+    if (entry.isFile() && !written.has(entry.name)) await rm(join(regionBundle, entry.name));
+  }
 }
 
 const compileOnFirstUse = `
@@ -99,7 +108,7 @@ function sourceLines() {
       const { decode } = await import('@jridgewell/sourcemap-codec');
       for (const { fileName, map } of Object.values(files)) {
         if (!map) continue;
-        const sources = map.sources.map((path) => relative(root, resolve(dir, path)));
+        const sources = map.sources.map((path) => relative(root, resolve(regionBundle, path)));
         const source = JSON.stringify({ sources, lines: decode(map.mappings).map(placesOf) });
         this.emitFile({ type: 'asset', fileName: `${fileName}.lines`, source });
       }

@@ -14,7 +14,7 @@ import { dirname, extname, join, relative, sep } from 'node:path';
 import { createInterface } from 'node:readline';
 import { withLock } from '../libs/devstack/programs/with-lock.js';
 import { buildPages } from './build-pages.mjs';
-import { buildRegion } from './build-region.mjs';
+import { buildRegion, regionBundle } from './build-region.mjs';
 import { licences } from './licences.mjs';
 import { root } from './node.mjs';
 
@@ -36,7 +36,7 @@ const isAsset = (path) =>
   !['.ts', '.tsx', '.js', '.md', '.proto'].includes(extname(path)) && !/(tsconfig|package)\.json$/.test(path);
 
 /** Folders with a package.json of their own: `libs/core`, `apps/region`, `test` … */
-function packageFolders() {
+export function packageFolders() {
   const inGroup = (group) => readdirSync(join(root, group)).map((name) => join(group, name));
   const folders = [...inGroup('libs'), ...inGroup('apps'), 'test'];
   return folders.filter((folder) => existsSync(join(root, folder, 'package.json')));
@@ -85,6 +85,7 @@ async function removeStale(folder, sources) {
   for (const entry of entries) {
     if (!entry.isFile() || entry.name === '.tsbuildinfo') continue;
     const built = join(entry.parentPath, entry.name);
+    if (built.startsWith(regionBundle + sep)) continue; // `buildRegion` removes its own stale files
     const path = join(folder, relative(dist, built));
     const sourcesOf = ['.ts', '.tsx', '.js'].map((end) => path.replace(/(\.d\.ts|\.c?js|\.js\.map)$/, end));
     if (![path, ...sourcesOf].some((source) => sources.has(source))) await rm(built);
@@ -149,17 +150,25 @@ async function bundleForCommonJs(folder) {
 
 const readText = (path) => readFile(path, 'utf8').catch(() => '');
 
+const stampFileOf = (name) => join(root, 'dist', `.${name}.stamp`);
+const listingFileOf = (name) => join(root, 'dist', `.${name}.listing`);
+
+/** Makes the next build with this name run, whatever its sources are. */
+async function invalidate(name) {
+  for (const file of [listingFileOf(name), stampFileOf(name)]) await rm(file, { force: true });
+}
+
 /** Runs `build` unless the sources in `folders` are those of the last build with this name. */
 async function ifChanged(name, folders, build) {
-  const stampFile = join(root, 'dist', `.${name}.stamp`);
-  const listingFile = join(root, 'dist', `.${name}.listing`);
+  const stampFile = stampFileOf(name);
+  const listingFile = listingFileOf(name);
   if ((await readText(listingFile)) === listingOf(sourceFiles(folders))) return;
   await withLock(lockFile, async () => {
     const paths = sourceFiles(folders);
     const listing = listingOf(paths);
     const stamp = await stampOf(paths);
     if ((await readText(stampFile)) !== stamp) {
-      await rm(stampFile, { force: true }); // a build that fails has changed files too
+      await invalidate(name); // a build that fails has changed files too
       await build(new Set(paths));
       await mkdir(dirname(stampFile), { recursive: true });
       await writeFile(stampFile, stamp);
@@ -179,7 +188,9 @@ async function buildPackages(folders, sources) {
 /** Builds what `npm start` and `bin/atoll.js` run. Prints its progress if there is something to do; throws when a source does not compile. */
 export async function buildPrograms() {
   const folders = packageFolders().filter((folder) => !notPrograms.includes(folder));
-  await ifChanged('programs', folders, async (sources) => {
+  // The console's pages contain the runbooks.
+  await ifChanged('programs', [...folders, join('docs', 'runbooks')], async (sources) => {
+    await invalidate('all'); // the next step removes files of the CommonJS bundles
     await buildPackages(folders, sources);
     await Promise.all([buildRegion(), buildPages()]);
   });

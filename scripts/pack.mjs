@@ -2,20 +2,18 @@
  * `npm run pack`: writes all packages that are published to `dist/packages`, to install them elsewhere before there is a release.
  */
 import { execFileSync } from 'node:child_process';
-import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
+import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { buildIfNeeded } from './build.mjs';
+import { buildIfNeeded, packageFolders } from './build.mjs';
 import { root } from './node.mjs';
 
 const packages = join(root, 'dist', 'packages');
 
 async function publishedFolders() {
   const folders = [];
-  for (const group of ['libs', 'apps']) {
-    for (const name of await readdir(join(root, group))) {
-      const manifest = JSON.parse(await readFile(join(root, group, name, 'package.json'), 'utf8'));
-      if (manifest.private !== true) folders.push(join(group, name));
-    }
+  for (const folder of packageFolders()) {
+    const manifest = JSON.parse(await readFile(join(root, folder, 'package.json'), 'utf8'));
+    if (manifest.private !== true) folders.push(folder);
   }
   return folders;
 }
