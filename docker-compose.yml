@@ -1,5 +1,6 @@
 # Three regions, each with its own Postgres, Kafka broker and service.
 #
+#   npm ci                           once
 #   node scripts/compose-env.mjs     once: writes .env with random passwords, tokens and keys
 #   node bin/atoll.js build apps/demo/tour/atoll.config.ts --out dist/atoll.config.js
 #                                    the entity types: those of the tour, or name your own declaration

@@ -11,5 +11,5 @@ export function projectRoot(): string {
 /** The compiled declaration of the tour's entity types. */
 export const tourDeclaration = join(packageDirectory, 'dist', 'tour', 'atoll.config.js');
 
-/** Its source, for `dev` and the tour: they take each change of it. */
+/** Its source, for `dev` and the tour: they restart the regions when it changes. */
 export const tourDeclarationSource = join(packageDirectory, 'tour', 'atoll.config.ts');

@@ -48,7 +48,7 @@ export interface RegionProcessOptions extends RegionProcessSettings {
   readonly readyMillisMax: number | undefined;
   /** `host:port` at which the process listens for a debugger. */
   readonly inspector?: string | undefined;
-  /** Does not wait: for a process that may never become ready. */
+  /** Does not wait until the process is ready. For a process that may never become ready. */
   readonly returnsAtOnce?: boolean;
 }
 

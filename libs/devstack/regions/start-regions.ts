@@ -208,7 +208,7 @@ function planServices(
         declaration: declarationPath(stack),
         name,
         program,
-        // The start may rest at a breakpoint.
+        // A breakpoint can pause the start.
         readyMillisMax: inspector === undefined ? readyMillisMax : undefined,
         inspector,
         logFile,
