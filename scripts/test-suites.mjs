@@ -9,7 +9,11 @@ const suites = [
   { name: 'unit', projects: ['unit', 'properties', 'conventions'], inNpmTest: /./ },
   { name: 'simulation', projects: ['simulation'], inNpmTest: /(?<!\.scenario)\.spec\.ts$/ },
   { name: 'adapters', projects: ['adapters'], inNpmTest: /./ },
-  { name: 'integration', projects: ['integration'], inNpmTest: /\/(region-faults|drill)\.it\.spec\.ts$/ },
+  {
+    name: 'integration',
+    projects: ['integration'],
+    inNpmTest: /\/(region-faults\.it|drill\.scenario)\.spec\.ts$/,
+  },
   { name: 'packages', projects: ['packages'] },
   { name: 'containers', projects: ['containers'], inNpmTest: /two-regions/, needsDocker: true },
 ];

@@ -4,6 +4,7 @@ import type shop from '../../apps/demo/tour/atoll.config.js';
 import forcedFailover from '../../drills/forced-failover.js';
 import { guarantees } from '../../drills/load/shop.js';
 import { build } from '../build.js';
+import { sized } from '../scenario-size.js';
 import { startAtollOnSharedKafka } from './shared-kafka.js';
 
 const millisMax = 300_000;
@@ -19,11 +20,15 @@ it(
       config: plan.config,
       onProgress: (line) => progress.push(line),
     });
+    const { stepSeconds, perSecond } = sized({
+      short: { stepSeconds: 1, perSecond: 12 },
+      full: { stepSeconds: 5, perSecond: plan.perSecond },
+    });
     // Without the limits on pauses that the drill has: they depend on the machine.
-    const short = { ...plan, stepSeconds: 1, perSecond: 12, expect: { ...guarantees, failedRequests: 0 } };
-    const report = await rehearse({ name, plan: short }, atoll);
+    const sizedPlan = { ...plan, stepSeconds, perSecond, expect: { ...guarantees, failedRequests: 0 } };
+    const report = await rehearse({ name, plan: sizedPlan }, atoll);
     expect(report.failures, progress.slice(-20).join('\n')).toEqual([]);
-    expect(report.total.acknowledgedWrites).toBeGreaterThan(short.perSecond);
+    expect(report.total.acknowledgedWrites).toBeGreaterThan(perSecond);
   },
   millisMax,
 );
