@@ -125,15 +125,14 @@ describe('while clients write in every region', () => {
   }, 180_000);
 
   it('all regions get the release, go back, and get it again', async () => {
-    await Promise.all([deploy('eu', 'second'), deploy('ap', 'second')]);
+    for (const region of ['eu', 'ap'] as const) await deploy(region, 'second');
     for (const region of regions) {
       await deploy(region, 'first');
       await write(region, '1', set('size', 'small'));
     }
     await writers.goOn();
     await expectEverywhere('1', { state: 'packed', size: 'small', tags: ['gift'] });
-    await deploy('us', 'second');
-    await Promise.all([deploy('eu', 'second'), deploy('ap', 'second')]);
+    for (const region of regions) await deploy(region, 'second');
     await write('ap', '1', { field: 'tags', op: 'add', element: 'red' });
     await expectEverywhere('1', { state: 'packed', tags: ['gift', 'red'] });
     await expectEverywhere('1', { weight: 3 }, 'parcel');
@@ -168,7 +167,7 @@ describe('while clients write in every region', () => {
     await expectEverywhere('4', { size: 'small' });
     await expect.poll(() => quarantined('eu'), { timeout: millisMax }).toBe(1);
     await writers.goOn();
-    await Promise.all([deploy('eu', 'own-policy'), deploy('ap', 'own-policy')]);
+    for (const region of ['eu', 'ap'] as const) await deploy(region, 'own-policy');
     await expectEverywhere('3', { rounds: 1 });
     await expectNoneQuarantined();
   }, 300_000);
