@@ -39,9 +39,15 @@ interface Scenario {
   readonly seconds: number;
 }
 
+/** Eventual types share their shards with strong ones, so the histories of all levels include handovers. No link is cut at these times. */
+const handoversBetweenCuts: readonly FaultStep[] = [
+  { at: 0.2, act: (faults) => faults.handOver('us', 'planned') },
+  { at: 0.34, act: (faults) => faults.handOver('eu', 'forced') },
+];
+
 const links: Scenario = {
   name: 'cut and delayed links',
-  steps: faultPlans.links,
+  steps: [...faultPlans.links, ...handoversBetweenCuts].toSorted((a, b) => a.at - b.at),
   plans: [...historyPlans, control],
   seconds: sized({ short: 7, full: 45 }),
 };
