@@ -17,7 +17,7 @@ const killsOfEachKind = sized({ short: 1, full: 3 });
 /** The most commands that clients complete before a kill, and during an outage. */
 const commandsBetweenMax = sized({ short: 100, full: 500 });
 /** Commands that clients complete after the shards of a paused process were taken over, and again after it has resumed. */
-const commandsAroundResume = sized({ short: 150, full: 2_000 });
+const commandsAroundResume = sized({ short: 300, full: 2_000 });
 const perSecond = sized({ short: 120, full: 260 });
 const commandsMin = sized({ short: 1_000, full: 5_000 });
 
