@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { ESLint } from 'eslint';
 import { beforeAll, describe, expect, it } from 'vitest';
@@ -108,6 +109,7 @@ describe('lint', () => {
 
   it('reports nothing in files without violations', () => {
     const clean = ['libs/engine/moves.ts', 'libs/adapters/postgres/opens.ts', 'libs/simulation/simulates.ts'];
+    expect(clean.filter((file) => !existsSync(join(planted, file)))).toEqual([]);
     expect(reported.filter((line) => clean.some((file) => line.startsWith(file)))).toEqual([]);
   });
 });

@@ -16,6 +16,13 @@ function linesWith(pattern: RegExp, among: readonly string[]): string[] {
   );
 }
 
+describe('a source file that ESLint does not read', () => {
+  it('has no comment about unfinished work', () => {
+    const sources = files.filter((path) => /\.(css|sql|proto)$/.test(path));
+    expect(linesWith(/\b(TODO|FIXME|XXX)\b/, sources)).toEqual([]);
+  });
+});
+
 describe('a name', () => {
   const conventional =
     /^(README|LICENSE|NOTICE|CHANGELOG|CONTRIBUTING|SECURITY|Dockerfile|Chart\.yaml|_helpers\.tpl)/;
