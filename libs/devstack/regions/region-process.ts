@@ -23,7 +23,7 @@ export interface RegionProcess extends RegionAddress {
   readonly pid: number;
   readonly logFile: string;
   isRunning(): boolean;
-  /** After the process has exited with an error: its exit code and the end of its log. */
+  /** After the process has exited with an error, or has crashed: its exit code or signal, and the end of its log. */
   failure(): string | undefined;
   signal(name: NodeJS.Signals): void;
   /** Sends SIGKILL, and waits until the process has ended. */
@@ -81,10 +81,10 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
     pid: child.pid ?? 0,
     logFile: options.logFile,
     isRunning,
-    failure: () =>
-      child.exitCode === null || child.exitCode === 0
-        ? undefined
-        : `exit code ${child.exitCode}. The end of its log:\n${endOfLog(options.logFile)}`,
+    failure() {
+      const cause = causeOfFailure(child);
+      return cause && `${cause}. The end of its log:\n${endOfLog(options.logFile)}`;
+    },
     ended,
     signal: (name) => void child.kill(name),
     async kill() {
@@ -100,6 +100,14 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
       clearTimeout(timer);
     },
   };
+}
+
+/** A stack sends these itself. Any other signal is a crash: Node ends with SIGABRT when its heap is full. */
+const stopSignals: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGKILL'];
+
+function causeOfFailure({ exitCode, signalCode }: ChildProcess): string | undefined {
+  if (signalCode !== null) return stopSignals.includes(signalCode) ? undefined : `signal ${signalCode}`;
+  return exitCode === null || exitCode === 0 ? undefined : `exit code ${exitCode}`;
 }
 
 /** Without Atoll's own variables, and without NODE_OPTIONS: two processes cannot share an inspector port. */
