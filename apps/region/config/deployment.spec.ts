@@ -85,7 +85,7 @@ describe('docker-compose.yml', () => {
       // In place of Java: prints the settings of the broker.
       writeFileSync(
         join(folder, 'java'),
-        '#!/bin/sh\ncase "$*" in *kafka.Kafka*) cat "$(eval echo \\$$#)";; esac\n',
+        '#!/bin/sh\nfor last; do :; done\ncase "$*" in *kafka.Kafka*) cat "$last";; esac\n',
       );
       chmodSync(join(folder, 'java'), 0o755);
       const env = { PATH: `${folder}:${process.env['PATH']}`, TMPDIR: folder, KAFKA_A__B___C: 'd' };
