@@ -8,7 +8,7 @@
 const suites = [
   { name: 'unit', projects: ['unit', 'properties', 'conventions'], inNpmTest: /./ },
   { name: 'simulation', projects: ['simulation'], inNpmTest: /(?<!\.scenario)\.spec\.ts$/ },
-  { name: 'adapters', projects: ['adapters'], inNpmTest: /./ },
+  { name: 'adapters', projects: ['adapters'], inNpmTest: /^(libs\/adapters|apps\/region\/grpc)\// },
   {
     name: 'integration',
     projects: ['integration'],
