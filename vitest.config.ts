@@ -61,6 +61,8 @@ function project(
       expect: { poll: { timeout: timeoutMillis } },
       fileParallelism: workers > 1,
       maxWorkers: workers,
+      // A filter can match files of several projects. Only those with the same number of workers can run together.
+      sequence: { groupOrder: workers },
       isolate: !reuseWorkers,
       ...(globalSetup === undefined ? {} : { globalSetup }),
     },
