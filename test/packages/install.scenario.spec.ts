@@ -121,8 +121,7 @@ beforeAll(async () => {
   const of = (...names: readonly string[]): string[] =>
     names.map((name) => tarballs.get(`@atoll/${name}`) ?? name);
   const forService = of('schema', 'client', 'api', 'core');
-  // Without the adapters and the engine, whose dependencies would hide one that the bundle of the region lacks.
-  const forTests = [...forService, ...of('testing', 'cli', 'devstack', 'region')];
+  const forTests = [...forService, ...of('testing', 'cli', 'devstack', 'region', 'adapters', 'engine')];
   const compiler = ['typescript', '@types/node'];
   [service, tests] = await Promise.all([
     project('service', forService, ['zod', ...compiler]),
