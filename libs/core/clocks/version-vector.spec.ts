@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json } from '../encoding/json.js';
-import { decodeVector, encodeVector, join, emptyVector } from './version-vector.js';
+import { decodeVector, encodeVector, includes, join, emptyVector } from './version-vector.js';
 
 describe('a version vector', () => {
   it('is encoded with its actors in order', () => {
@@ -18,6 +18,12 @@ describe('a version vector', () => {
     const vector = new Map(names.map((name, at) => [name, at + 1]));
     const text = canonicalText(encodeVector(vector));
     expect(decodeVector(JSON.parse(text) as Json)).toEqual(vector);
+  });
+
+  it('includes the dots of an actor up to its entry, and none of other actors', () => {
+    const vector = new Map([['us~1', 3]]);
+    expect([2, 3, 4].map((seq) => includes(vector, { actor: 'us~1', seq }))).toEqual([true, true, false]);
+    expect(includes(vector, { actor: 'eu~1', seq: 1 })).toBe(false);
   });
 
   it('joined with the empty vector is unchanged', () => {

@@ -23,7 +23,8 @@ export function chooseCache(resources: StackResources, uid = otherUser): Cache {
   const { wanted, tried, found } = findCacheDirectory(uid);
   if (found === wanted) return { root: found };
   if (found !== undefined) {
-    const because = uid === undefined ? 'it cannot be written' : 'other users than root cannot reach it';
+    const because =
+      uid === undefined ? 'it cannot be written' : 'Postgres runs as another user, who cannot reach it';
     return { root: found, note: `uses the cache ${found} instead of ${wanted}: ${because}` };
   }
   const root = join(resources.runDirectory, 'cache');
