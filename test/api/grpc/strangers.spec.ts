@@ -193,10 +193,9 @@ describe('connections that never make a call', () => {
     expect(await status).toBe(grpcStatusNumbers.INVALID_ARGUMENT);
     const surplus = 100;
     const port = Number(address.split(':')[1]);
-    let closed = 0;
     const open = async (): Promise<Socket> => {
       const socket = connect(port, '127.0.0.1');
-      socket.on('error', () => undefined).on('close', () => (closed += 1));
+      socket.on('error', () => undefined);
       await once(socket.resume(), 'connect');
       return socket;
     };
@@ -204,8 +203,8 @@ describe('connections that never make a call', () => {
     // In groups, because the operating system queues only a few hundred.
     while (sockets.length < unidentifiedConnectionsMax + surplus)
       sockets.push(...(await Promise.all(Array.from({ length: 100 }, open))));
-    await expect.poll(() => closed).toBeGreaterThanOrEqual(surplus);
-    expect(sockets.slice(0, surplus).every(({ closed: isClosed }) => isClosed)).toBe(true);
+    await expect.poll(() => sockets.slice(0, surplus).filter(({ closed }) => closed).length).toBe(surplus);
+    expect(sockets.at(-1)?.closed).toBe(false);
     expect(raw.session.destroyed).toBe(false);
 
     const newClient = new GrpcTestClient(address);
