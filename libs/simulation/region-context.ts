@@ -1,5 +1,5 @@
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
-import { ownProtocol, ProtocolVersions } from '@atoll/engine/runtime/protocol-versions.js';
+import { ownProtocol, ProtocolVersions } from '@atoll/engine/declarations/protocol-versions.js';
 import type { RegionContext } from '@atoll/engine/runtime/region-context.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';
 import { ManualClock } from './manual-clock.js';

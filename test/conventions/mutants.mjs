@@ -145,10 +145,10 @@ export const mutants = [
   {
     rule: 'INV-8',
     name: 'a region writes on although its database has lost events',
-    file: 'libs/engine/anti-entropy/lost-commits.ts',
+    file: 'libs/engine/lifecycle/lost-commits.ts',
     find: 'else if (isSame === false) this.report(region, shard, seq);',
     replace: '',
-    spec: 'libs/engine/anti-entropy/lost-commits.spec.ts',
+    spec: 'libs/engine/lifecycle/lost-commits.spec.ts',
     test: 'stops, and names an event that it has lost',
   },
   {
@@ -520,10 +520,10 @@ export const mutants = [
   {
     rule: '§9',
     name: 'a region serves after its database returned to an earlier state',
-    file: 'libs/engine/region/database-guard.ts',
+    file: 'libs/engine/lifecycle/database-guard.ts',
     find: 'if (renewals > state.renewals)',
     replace: 'if (renewals > 2 * state.renewals)',
-    spec: 'libs/engine/region/database-guard.spec.ts',
+    spec: 'libs/engine/lifecycle/database-guard.spec.ts',
     test: 'stops when another region knows a later state',
   },
   {
@@ -532,16 +532,16 @@ export const mutants = [
     file: 'libs/engine/shard/shard-state.ts',
     find: 'mayVote: image.actors.isJoined,',
     replace: 'mayVote: true,',
-    spec: 'libs/engine/consensus/joining.spec.ts',
+    spec: 'libs/engine/lifecycle/joining.spec.ts',
     test: 'does not vote before it has what it had confirmed',
   },
   {
     rule: '§9',
     name: 'a region accepts a new database before it has read its Kafka',
-    file: 'libs/engine/anti-entropy/successions.ts',
+    file: 'libs/engine/lifecycle/successions.ts',
     find: 'if (reading.unread.size > 0) return false;',
     replace: 'if (reading.unread.size > 9) return false;',
-    spec: 'libs/engine/consensus/joining.spec.ts',
+    spec: 'libs/engine/lifecycle/joining.spec.ts',
     test: 'what had reached Kafka is not lost',
   },
   {
@@ -550,7 +550,7 @@ export const mutants = [
     file: 'libs/engine/replication/peer-tracker.ts',
     find: 'removed.get(region)?.isComplete !== true',
     replace: '!removed.has(region)',
-    spec: 'libs/engine/consensus/removals.spec.ts',
+    spec: 'libs/engine/lifecycle/removals.spec.ts',
     test: 'no new event is stable',
   },
   {
@@ -577,7 +577,7 @@ export const mutants = [
     file: 'libs/engine/replication/receiver.ts',
     find: 'if (dot.seq > next || !isCompared) {',
     replace: 'if (dot.seq > next) {',
-    spec: 'libs/engine/anti-entropy/policy-agreement.spec.ts',
+    spec: 'libs/engine/declarations/policy-agreement.spec.ts',
     test: 'are buffered until its first heartbeat arrives',
   },
   {

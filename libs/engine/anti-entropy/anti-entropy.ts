@@ -10,9 +10,9 @@ import type { Staleness } from './staleness.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { MissingRange, MissingRanges } from '../replication/missing-ranges.js';
-import type { PolicyAgreement } from './policy-agreement.js';
+import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import type { HeartbeatSender } from './heartbeat-sender.js';
-import type { LostCommits } from './lost-commits.js';
+import type { LostCommits } from '../lifecycle/lost-commits.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface AntiEntropyParts {

@@ -6,12 +6,12 @@ import { AntiEntropy } from './anti-entropy.js';
 import { DependencyWatch } from './dependency-watch.js';
 import { EscrowKnowledge } from './escrow-knowledge.js';
 import { HeartbeatSender } from './heartbeat-sender.js';
-import { LostCommits } from './lost-commits.js';
-import { MutationLogCleaner } from './mutation-log-cleaner.js';
-import type { PolicyAgreement } from './policy-agreement.js';
+import { LostCommits } from '../lifecycle/lost-commits.js';
+import { MutationLogCleaner } from '../history/mutation-log-cleaner.js';
+import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import { RegionCursors } from './region-cursors.js';
 import { Staleness } from './staleness.js';
-import { Successions } from './successions.js';
+import { Successions } from '../lifecycle/successions.js';
 
 export type AntiEntropyComponents = ReturnType<typeof buildAntiEntropy>;
 

@@ -10,7 +10,7 @@ import type { Echo, Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/p
 import { TransportUnavailable, type IncomingRecord } from '../ports/transport.js';
 import { vectorOf, type RegionCursors } from './region-cursors.js';
 import type { Staleness } from './staleness.js';
-import type { PolicyAgreement } from './policy-agreement.js';
+import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import { signRenewals } from '../protocol/succession.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';

@@ -11,7 +11,7 @@ import { PeerUnavailable } from '../ports/peers.js';
 import type { ShardStatus } from '../ports/service.js';
 import type { Elections, Handover } from './elections.js';
 import type { LeaderTracker } from './leader-tracker.js';
-import type { Successions } from '../anti-entropy/successions.js';
+import type { Successions } from '../lifecycle/successions.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { KnownMemberships } from './known-memberships.js';
 import {

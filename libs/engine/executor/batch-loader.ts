@@ -16,7 +16,7 @@ import type { ClockGuard } from './clock-guard.js';
 import type { CachedEntity, EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
-import type { EntityCheckpoints } from './entity-checkpoints.js';
+import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { eventsAtOnce } from './events-at-once.js';
 import { hasUnreadable } from './readable-history.js';
 import type { ShardWork } from './take-batch.js';

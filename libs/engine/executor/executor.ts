@@ -17,7 +17,7 @@ import type { WorkQueue, Worker } from './work-queue.js';
 import type { CommandWork, Work } from './work-items.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
-import type { EntityCheckpoints } from './entity-checkpoints.js';
+import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { ShardDecision } from './shard-decision.js';
 import type { ShardListener } from './shard-listener.js';
 import type { ShardQueues, ShardWork } from './take-batch.js';

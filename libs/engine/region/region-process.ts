@@ -22,7 +22,7 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from '../ports/event-log.js';
-import type { LostCommits } from '../anti-entropy/lost-commits.js';
+import type { LostCommits } from '../lifecycle/lost-commits.js';
 import type { Admission } from '../writes/admission.js';
 import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import { SingleFlight } from '../runtime/single-flight.js';

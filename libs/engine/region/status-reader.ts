@@ -5,7 +5,7 @@ import type { ClockGuard } from '../executor/clock-guard.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Publisher } from '../replication/publisher.js';
 import type { Receiver } from '../replication/receiver.js';
-import type { PolicyAgreement } from '../anti-entropy/policy-agreement.js';
+import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { LinkStatus, ServiceStatus } from '../ports/service.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';

@@ -1,8 +1,8 @@
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
-import type { KnownTypes } from './known-types.js';
-import type { ProtocolVersions } from './protocol-versions.js';
+import type { KnownTypes } from '../declarations/known-types.js';
+import type { ProtocolVersions } from '../declarations/protocol-versions.js';
 import type { ProgressSignal } from './signal.js';
 
 /** What all components of a region process share. Everything else that a component needs is a named argument of its own. */

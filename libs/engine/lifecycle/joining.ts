@@ -3,7 +3,7 @@ import { covers, emptyVector, join, seqOf, type VersionVector } from '@atoll/cor
 import { laterEpoch, noEpoch, isAbove } from '@atoll/core/consensus/epoch.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import type { RemovedActors, Successions } from '../anti-entropy/successions.js';
+import type { RemovedActors, Successions } from './successions.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
@@ -14,8 +14,8 @@ import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
-import type { KnownMemberships } from './known-memberships.js';
-import type { LeaderTracker } from './leader-tracker.js';
+import type { KnownMemberships } from '../consensus/known-memberships.js';
+import type { LeaderTracker } from '../consensus/leader-tracker.js';
 
 export interface JoiningParts {
   readonly workQueue: WorkQueue;

@@ -12,7 +12,7 @@ import type { Event } from '@atoll/core/events/event.js';
 import { PeerUnavailable, type Heartbeat } from '../ports/peers.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isStorageError } from '../runtime/errors.js';
-import { descriptionsLengthMax } from '../runtime/known-types.js';
+import { descriptionsLengthMax } from './known-types.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 /**

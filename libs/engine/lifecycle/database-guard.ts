@@ -3,7 +3,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import { renewalsInRecord } from '../anti-entropy/heartbeat-sender.js';
-import type { LostCommits } from '../anti-entropy/lost-commits.js';
+import type { LostCommits } from './lost-commits.js';
 import { sleep, type Clock } from '../ports/clock.js';
 import type { EventLog, RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';

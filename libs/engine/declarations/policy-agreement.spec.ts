@@ -11,7 +11,7 @@ import { timingDefault } from '../ports/limits.js';
 import type { Peers } from '../ports/peers.js';
 import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
-import { KnownTypes } from '../runtime/known-types.js';
+import { KnownTypes } from './known-types.js';
 import { PolicyAgreement } from './policy-agreement.js';
 
 const wait = { maxWaitMillis: 5_000 };

@@ -35,9 +35,9 @@ import { decodeStored } from '../shard/decode-stored-state.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import { bytesOf } from '../shard/entity-cache.js';
 import { rebuildingReason } from '../shard/strong-shard.js';
-import { eventsAtOnce } from './events-at-once.js';
-import { checkReadable } from './readable-history.js';
-import type { WorkQueue } from './work-queue.js';
+import { eventsAtOnce } from '../executor/events-at-once.js';
+import { checkReadable } from '../executor/readable-history.js';
+import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface EntityCheckpointsParts {

@@ -5,7 +5,7 @@ import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
-import type { WorkQueue } from './work-queue.js';
+import type { WorkQueue } from '../executor/work-queue.js';
 
 const checkMillis = 1_000;
 const pageRows = 200;

@@ -1,7 +1,7 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { LostCommits } from '../anti-entropy/lost-commits.js';
+import type { LostCommits } from './lost-commits.js';
 import { sleep, type Clock } from '../ports/clock.js';
 import type { EventLog, RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';

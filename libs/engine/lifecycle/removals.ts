@@ -2,7 +2,7 @@ import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import type { Successions } from '../anti-entropy/successions.js';
+import type { Successions } from './successions.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
 import type { RemovalReport } from '../ports/service.js';
@@ -12,7 +12,7 @@ import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
-import type { ConsensusRpc } from './consensus-rpc.js';
+import type { ConsensusRpc } from '../consensus/consensus-rpc.js';
 
 export interface RemovalsParts {
   readonly workQueue: WorkQueue;

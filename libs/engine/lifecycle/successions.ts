@@ -9,7 +9,7 @@ import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
-import type { DependencyWatch } from './dependency-watch.js';
+import type { DependencyWatch } from '../anti-entropy/dependency-watch.js';
 
 export interface SuccessionsParts {
   readonly consumer: Pick<Consumer, 'isBehind'>;
