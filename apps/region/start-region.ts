@@ -1,14 +1,10 @@
 import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import { InvariantViolation } from '@atoll/core/encoding/assert.js';
-import type { OperatingError } from '@atoll/core/errors.js';
 import { firstMembership, type Memberships } from '@atoll/core/consensus/membership.js';
 import { limitsDefault, timingDefault, type Limits } from '@atoll/engine/ports/limits.js';
-import { DatabaseGuard } from '@atoll/engine/lifecycle/database-guard.js';
-import { JoinCommand } from '@atoll/engine/lifecycle/join-command.js';
 import { auditLog } from '@atoll/engine/runtime/audited.js';
-import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
+import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import { addressOfPeer, AuthenticationFailures } from './operations/authentication-failures.js';
-import { PeerRequests } from '@atoll/engine/protocol/peer-requests.js';
 import type { PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
 import { BearerTokens } from './operations/bearer-tokens.js';
 import type { Log } from '@atoll/adapters/metrics/json-log.js';
@@ -57,7 +53,8 @@ export async function startRegion(settings: Settings, log: Log, version: string)
   const adapters = await openAdapters(settings, { types, telemetry, replaced: replacement.resolve });
   try {
     const members = [settings.region, ...settings.peers.keys()];
-    const process = createRegionProcess(adapters.ports, {
+    const ports = { ...adapters.ports, database: adapters.log.database, restart: replacement.resolve };
+    const engine = buildRegion(ports, {
       processId: adapters.processId,
       address: settings.advertise,
       types,
@@ -68,38 +65,14 @@ export async function startRegion(settings: Settings, log: Log, version: string)
       limits: limitsOf(settings),
       timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis },
     });
+    const { process, notServing, join } = engine;
     process.onTypesLearned(() => void adapters.views.typesLearned(process.types));
-    const { ports } = adapters;
-    const shared = {
-      ...ports,
-      identity: ports.log.identity,
-      database: adapters.log.database,
-      regions: ports.peers.regions,
-      requests: new PeerRequests(ports),
-      restart: replacement.resolve,
-      lostCommits: process.lostCommits,
-    };
-    const guard = new DatabaseGuard({
-      ...shared,
-      lastOwnRecords: () => adapters.transport.lastOwnRecords(),
-      lastControlRecord: () => adapters.transport.lastControlRecord(),
-      renewals: () => process.renewals,
-      start: () => process.start(),
-      stop: () => process.stop(),
-    });
-    process.onDatabaseChange((change) =>
-      change === 'replaced' ? replacement.resolve() : guard.serverRestarted(change === 'uncertain'),
-    );
-    process.onLoss(({ message }) => void guard.refuse(message));
-    const notServing = (): OperatingError | undefined => guard.reason ?? process.refusal;
-    const joinCommand = new JoinCommand({ ...shared, guard, joining: () => process.refusal });
-    process.admission.notServing = notServing;
     const report = errorReporter(log);
     const quantiles = telemetry.quantiles.bind(telemetry);
     const api = createRegionApi({
       service: process,
       notServing,
-      join: (apply) => joinCommand.run(apply),
+      join,
       types: process.types,
       region: settings.region,
       members,
@@ -121,7 +94,7 @@ export async function startRegion(settings: Settings, log: Log, version: string)
       certificates: adapters.certificates,
       version,
     });
-    const services = { settings, adapters, process, guard, api, tokens, failures, telemetry, log };
+    const services = { settings, adapters, engine, api, tokens, failures, telemetry, log };
     connectMicroservices(app, services);
     return await listen(app, { settings, adapters, api, tokens, replaced: replacement.promise });
   } catch (error) {
@@ -165,8 +138,7 @@ function errorReporter(log: Log): (error: unknown) => void {
 interface MicroserviceOptions {
   readonly settings: Settings;
   readonly adapters: Adapters;
-  readonly process: RegionProcess;
-  readonly guard: DatabaseGuard;
+  readonly engine: Region;
   readonly api: RegionApi;
   readonly failures: AuthenticationFailures;
   readonly telemetry: PrometheusTelemetry;
@@ -177,9 +149,10 @@ interface MicroserviceOptions {
 /** Adds the gRPC server, which clients, other regions and other processes share, and the replicator. */
 function connectMicroservices(
   app: NestFastifyApplication,
-  { settings, adapters, process, guard, api, tokens, failures, telemetry, log }: MicroserviceOptions,
+  { settings, adapters, engine, api, tokens, failures, telemetry, log }: MicroserviceOptions,
 ): void {
   const { region } = settings;
+  const { process } = engine;
   const peers: PeerServiceOptions = {
     region,
     calls: adapters.calls,
@@ -208,8 +181,8 @@ function connectMicroservices(
     }),
   );
   const replicator = {
-    start: () => guard.start(),
-    stop: () => guard.stop(),
+    start: engine.start,
+    stop: engine.stop,
     isHealthy: () => adapters.ports.transport.isConnected(),
   };
   app.connectMicroservice({ strategy: new ReplicatorStrategy(replicator) });

@@ -84,7 +84,7 @@ export class MemoryCluster {
   #life = 0;
   readonly #partitions = new Map<string, readonly MemoryPartition[]>();
   readonly #readers = new Set<() => void>();
-  /** Latest record per key on the control topic. */
+  /** Latest record per key on the control topic, oldest first. */
   readonly controlRecords = new Map<string, ClusterRecord>();
 
   constructor(region: string, shape: { readonly regions: readonly string[]; readonly shards: number }) {
@@ -114,6 +114,7 @@ export class MemoryCluster {
   }
 
   writeControlRecord(key: string, record: ClusterRecord): void {
+    this.controlRecords.delete(key);
     this.controlRecords.set(key, record);
   }
 
@@ -150,6 +151,19 @@ export class MemoryCluster {
       partition.start = 0;
       partition.records = [];
     }
+  }
+
+  /** Takes a snapshot of the volume. @returns a function that crashes the cluster and returns it to the snapshot */
+  snapshot(): () => void {
+    const partitions = [...this.#partitions.values()].flat();
+    const copies = partitions.map((of) => ({ of, start: of.start, records: [...of.records] }));
+    const control = [...this.controlRecords];
+    return () => {
+      this.crash();
+      for (const { of, start, records } of copies) Object.assign(of, { start, records: [...records] });
+      this.controlRecords.clear();
+      for (const [key, record] of control) this.controlRecords.set(key, record);
+    };
   }
 
   /** Appends a record without authentication, as any client with access to the broker could. */

@@ -70,7 +70,8 @@ export interface MemoryDatabaseOptions {
  * simulated crash falls before or after a commit, never inside.
  */
 export class MemoryDatabase {
-  readonly identity: RegionIdentity;
+  /** Has another actor after `replaceActor`. */
+  identity: RegionIdentity;
   readonly shards: readonly ShardTable[];
   readonly entities = new Map<string, EntityRow>();
   /** Per mutation id, then per group index, actor and caller. */
@@ -86,11 +87,35 @@ export class MemoryDatabase {
   readonly nowMillis: () => number;
   mutationHorizonMillis = 0;
   renewals = 0;
+  /** See `DatabaseState`. */
+  isConfirmed = true;
+  loss: string | undefined;
+  /** Number of the present start of the server, and of the last one that was checked. */
+  serverStart = 0;
+  checkedServerStart = 0;
 
   constructor(options: MemoryDatabaseOptions) {
     this.identity = { region: options.region, actor: options.actor, shards: options.shards };
     this.nowMillis = options.nowMillis;
     this.shards = Array.from({ length: options.shards }, emptyShard);
+  }
+
+  /** A database as its first process creates it: it is not confirmed, and has joined in no shard. */
+  static created(options: MemoryDatabaseOptions): MemoryDatabase {
+    const database = new MemoryDatabase(options);
+    database.isConfirmed = false;
+    for (const table of database.shards) table.actors = { ...firstActors, isJoined: false };
+    return database;
+  }
+
+  get isServerChecked(): boolean {
+    return this.serverStart === this.checkedServerStart;
+  }
+
+  /** The server has started again, perhaps with a restored volume. Only a region with a guard continues after that. */
+  restartServer(): this {
+    this.serverStart += 1;
+    return this;
   }
 
   /** The present state, as a snapshot of the volume has it. */
@@ -103,29 +128,35 @@ export class MemoryDatabase {
     return copy;
   }
 
+  /** A copy of this database after `replaceActor`. */
+  withActor(actor: Actor, replaces: readonly Actor[]): MemoryDatabase {
+    const next = this.copy();
+    next.replaceActor(actor, replaces);
+    return next;
+  }
+
   /**
-   * This database as another actor, which has to join, like after `atoll region join`.
+   * Gives the database another actor, which has to join, as `atoll region join` does.
    *
    * @param replaces the earlier actors of the region
    */
-  withActor(actor: Actor, replaces: readonly Actor[]): MemoryDatabase {
-    const { nowMillis, identity, shards: _shards, ...tables } = this.copy();
-    const next = new MemoryDatabase({ ...identity, actor, nowMillis });
-    Object.assign(next, { ...tables, processes: new Map() });
-    const own = [identity.region, { actor, replaces, signature: '' }] as const;
-    for (const [number, table] of next.shards.entries()) {
-      const { actors, ownerEpoch, ...rest } = this.shard(number);
-      Object.assign(table, structuredClone(rest), {
-        owner: '',
-        address: '',
-        leaseUntilMillis: -Infinity,
-        lastSeq: 0,
-        publishedOffsets: new Map(),
-        ownerEpoch: ownerEpoch + 1,
-        actors: { ...actors, isJoined: false, successions: new Map([...actors.successions, own]) },
-      });
+  replaceActor(actor: Actor, replaces: readonly Actor[]): void {
+    this.identity = { ...this.identity, actor };
+    this.isConfirmed = true;
+    this.loss = undefined;
+    this.checkedServerStart = this.serverStart;
+    this.processes.clear();
+    const own = [this.identity.region, { actor, replaces, signature: '' }] as const;
+    for (const table of this.shards) {
+      table.owner = '';
+      table.address = '';
+      table.ownerEpoch += 1;
+      table.leaseUntilMillis = -Infinity;
+      table.lastSeq = 0;
+      table.publishedOffsets.clear();
+      const successions = new Map([...table.actors.successions, own]);
+      table.actors = { ...table.actors, isJoined: false, successions };
     }
-    return next;
   }
 
   /** What a process does when it opens the database, after the check that its declaration can read all events. */

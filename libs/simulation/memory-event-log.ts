@@ -66,14 +66,10 @@ const processForgottenMillis = 3_600_000;
  * delays and lost responses.
  */
 export class MemoryEventLog implements EventLog {
-  private readonly database: MemoryDatabase;
+  readonly identity: RegionIdentity;
 
-  constructor(database: MemoryDatabase) {
-    this.database = database;
-  }
-
-  get identity(): RegionIdentity {
-    return this.database.identity;
+  constructor(private readonly database: MemoryDatabase) {
+    this.identity = database.identity;
   }
 
   async takeOver(
@@ -86,7 +82,7 @@ export class MemoryEventLog implements EventLog {
   > {
     const table = this.database.shard(shard);
     const now = this.database.nowMillis();
-    if (table.owner !== process.id && table.leaseUntilMillis >= now)
+    if (!this.database.isServerChecked || (table.owner !== process.id && table.leaseUntilMillis >= now))
       return { kind: 'held', by: this.ownerOf(shard, table) };
     table.owner = process.id;
     table.address = process.address;
@@ -171,8 +167,13 @@ export class MemoryEventLog implements EventLog {
   }
 
   async countRenewal(): ReturnType<EventLog['countRenewal']> {
-    this.database.renewals += 1;
-    return { renewals: this.database.renewals, isServerChecked: true };
+    const { database } = this;
+    if (database.identity.actor !== this.identity.actor) return undefined;
+    if (database.isServerChecked) database.renewals += 1;
+    return {
+      renewals: database.renewals,
+      isServerChecked: database.isServerChecked && database.loss === undefined,
+    };
   }
 
   async commit(

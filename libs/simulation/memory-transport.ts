@@ -86,6 +86,30 @@ export class MemoryTransport implements Transport {
   }
 
   writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
+    return this.#inOwnCluster((cluster) =>
+      cluster.writeControlRecord(key, { key, value: value.slice(), proof: signature.slice() }),
+    );
+  }
+
+  lastOwnRecords(): Promise<readonly IncomingRecord[]> {
+    return this.#inOwnCluster((cluster) =>
+      cluster.partitionsOf(this.#region).flatMap(({ origin, shard, start, records }) => {
+        const last = records.at(-1);
+        const offset = String(start + records.length - 1);
+        return last ? [{ origin, shard, value: last.value, proof: last.proof, offset }] : [];
+      }),
+    );
+  }
+
+  lastControlRecord(): Promise<IncomingRecord | undefined> {
+    return this.#inOwnCluster(({ controlRecords }) => {
+      const last = [...controlRecords.values()].at(-1);
+      const offset = String(controlRecords.size - 1);
+      return last && { origin: this.#region, shard: 0, value: last.value, proof: last.proof, offset };
+    });
+  }
+
+  #inOwnCluster<T>(action: (cluster: MemoryCluster) => T): Promise<T> {
     const { clock, links } = this.#clusters;
     const cluster = this.#clusters.cluster(this.#region);
     const request = links.delivery(this.#region, this.#region);
@@ -93,10 +117,8 @@ export class MemoryTransport implements Transport {
       const arrives = request.kind === 'arrives';
       clock.after(arrives ? request.afterMillis : this.#clusters.requestTimeoutMillis, () => {
         if (this.#crashed) return;
-        if (!arrives || !cluster.isUp)
-          return reject(new TransportUnavailable('the cluster does not respond'));
-        cluster.writeControlRecord(key, { key, value: value.slice(), proof: signature.slice() });
-        resolve();
+        if (arrives && cluster.isUp) resolve(action(cluster));
+        else reject(new TransportUnavailable('the cluster does not respond'));
       });
     });
   }

@@ -4,11 +4,13 @@ import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import type { Memberships } from '@atoll/core/consensus/membership.js';
+import { sleep } from '@atoll/engine/ports/clock.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { limitsDefault, timingDefault, type Limits, type Timing } from '@atoll/engine/ports/limits.js';
 import type { ProtocolRange } from '@atoll/engine/ports/peers.js';
-import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
+import type { RegionPorts, RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import type { CounterName } from '@atoll/engine/ports/telemetry.js';
+import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { Command } from '@atoll/engine/ports/service.js';
 import { decodeRequest, type Request } from '@atoll/engine/protocol/messages.js';
@@ -18,7 +20,8 @@ import { testAuth, testHashing, testTokenAuth } from './memory-auth.js';
 import { MemoryClusters } from './memory-clusters.js';
 import { MemoryDatabase } from './memory-database.js';
 import { MemoryEventLog } from './memory-event-log.js';
-import { MemoryNetwork } from './memory-peers.js';
+import { MemoryNetwork, type MemoryPeers } from './memory-peers.js';
+import { MemoryRegionDatabase } from './memory-region-database.js';
 import { MemoryTelemetry } from './memory-telemetry.js';
 import { SeededRandom } from './seeded-random.js';
 import { MemoryTransport } from './memory-transport.js';
@@ -48,9 +51,16 @@ export interface MemoryWorldOptions {
   readonly notStarted?: readonly string[];
   /** Regions with a second process, `us#2`, which is hidden from other regions. */
   readonly regionsWithTwoProcesses?: readonly string[];
+  /** Each process has the guard and the join command, as in the service: see `guarded`. */
+  readonly hasGuards?: boolean;
   /** Wraps what each process uses of the outside, for example to record its calls. */
   readonly observe?: (region: string, ports: RegionPorts) => RegionPorts;
 }
+
+/** How long a process that starts again may take to stop. */
+const restartMillisMax = 500;
+
+type RunningProcess = Pick<Region, 'process' | 'start' | 'stop'>;
 
 export const likes: EntityTypes = new Map([
   [
@@ -89,7 +99,10 @@ export class MemoryWorld {
   readonly databases = new Map<string, MemoryDatabase>();
   readonly clusters: MemoryClusters;
   readonly telemetry = new Map<string, MemoryTelemetry>();
-  private readonly processes = new Map<string, RegionProcess>();
+  private readonly processes = new Map<string, RunningProcess>();
+  private readonly guardedProcesses = new Map<string, Region>();
+  private readonly replacedPeers = new WeakSet<MemoryPeers>();
+  private readonly actorCounts = new Map<string, number>();
   readonly network: MemoryNetwork;
   private readonly shards: number;
   private readonly skews = new Map<string, number>();
@@ -140,7 +153,7 @@ export class MemoryWorld {
 
   /** Stops a region with one process, and starts it again with its database. */
   async restart(region: string): Promise<void> {
-    await this.run(this.region(region).stop());
+    await this.run(this.running(region).stop());
     for (const member of this.network.of(region)) member.crash();
     await this.start(region);
   }
@@ -160,14 +173,26 @@ export class MemoryWorld {
 
   /** Restarts a region whose volume was restored from a snapshot. */
   async restore(region: string, snapshot: MemoryDatabase): Promise<void> {
-    await this.run(this.region(region).stop());
+    await this.run(this.running(region).stop());
     for (const member of this.network.of(region)) member.crash();
     this.databases.set(region, snapshot);
     await this.start(region);
   }
 
-  private join(region: string, place = 1): RegionProcess {
-    const name = place === 1 ? region : `${region}#${place}`;
+  /** A database as the first process of a region creates it, with an actor that the region has not had. */
+  emptyDatabase(region: string): MemoryDatabase {
+    const nowMillis = (): number => this.clock.wallMillis();
+    return MemoryDatabase.created({ region, actor: this.newActor(region), shards: this.shards, nowMillis });
+  }
+
+  private newActor(region: string): string {
+    const count = (this.actorCounts.get(region) ?? 1) + 1;
+    this.actorCounts.set(region, count);
+    return `${region}~${count}`;
+  }
+
+  private join(region: string, place = 1): RunningProcess {
+    const name = nameOf(region, place);
     const database =
       this.databases.get(region) ??
       new MemoryDatabase({
@@ -203,41 +228,62 @@ export class MemoryWorld {
       },
     });
     const { observe = (_region: string, ports: RegionPorts) => ports } = this.options;
-    const process = createRegionProcess(
-      observe(region, {
-        log: this.withOutages(region, this.withPausableReads(region, new MemoryEventLog(database))),
-        transport: this.withPausableDeliveries(region, new MemoryTransport(this.clusters, region)),
-        peers,
-        localProcesses: peers,
-        auth: testAuth(region),
-        tokenAuth: testTokenAuth(region),
-        hashing: testHashing,
-        random: { mutationId: (of) => this.newMutationId(of), fraction: () => this.random.fraction() },
-        clock: {
-          wallMillis: () => this.clock.wallMillis() + (this.skews.get(region) ?? 0),
-          monotonicMillis: () => this.clock.monotonicMillis(),
-          after: (millis, action) => this.clock.after(millis, action),
-        },
-        telemetry,
-      }),
-      {
-        processId: `${region}-${place}`,
-        address,
-        types,
-        members: this.network.regions,
-        ...(this.options.strongMembers && { strongMembers: this.options.strongMembers }),
-        preferredLeader: this.options.preferredLeader,
-        protocol: protocols?.get(name) ?? protocols?.get(region),
-        limits: { ...limitsDefault, ...this.options.limits },
-        timing: {
-          ...timingDefault,
-          ...(this.options.skewMillis && { clockBoundMillis: Infinity }),
-          ...this.options.timing?.get(region),
-        },
+    const ports = observe(region, {
+      log: this.withOutages(region, this.withPausableReads(region, new MemoryEventLog(database))),
+      transport: this.withPausableDeliveries(region, new MemoryTransport(this.clusters, region)),
+      peers,
+      localProcesses: peers,
+      auth: testAuth(region),
+      tokenAuth: testTokenAuth(region),
+      hashing: testHashing,
+      random: { mutationId: (of) => this.newMutationId(of), fraction: () => this.random.fraction() },
+      clock: {
+        wallMillis: () => this.clock.wallMillis() + (this.skews.get(region) ?? 0),
+        monotonicMillis: () => this.clock.monotonicMillis(),
+        after: (millis, action) => this.clock.after(millis, action),
       },
+      telemetry,
+    });
+    const config: RegionProcessConfig = {
+      processId: `${region}-${place}`,
+      address,
+      types,
+      members: this.network.regions,
+      ...(this.options.strongMembers && { strongMembers: this.options.strongMembers }),
+      preferredLeader: this.options.preferredLeader,
+      protocol: protocols?.get(name) ?? protocols?.get(region),
+      limits: { ...limitsDefault, ...this.options.limits },
+      timing: {
+        ...timingDefault,
+        ...(this.options.skewMillis && { clockBoundMillis: Infinity }),
+        ...this.options.timing?.get(region),
+      },
+    };
+    if (!this.options.hasGuards) {
+      const process = createRegionProcess(ports, config);
+      this.processes.set(name, { process, start: () => process.start(), stop: () => process.stop() });
+      return this.running(name);
+    }
+    const built = buildRegion(
+      {
+        ...ports,
+        database: new MemoryRegionDatabase(database, () => this.newActor(region)),
+        restart: () => void this.startAgain(region, place, peers),
+      },
+      config,
     );
-    this.processes.set(name, process);
-    return process;
+    this.processes.set(name, built);
+    this.guardedProcesses.set(name, built);
+    return built;
+  }
+
+  /** Replaces a process by a new one, once, however often it asks for that. */
+  private async startAgain(region: string, place: number, peers: MemoryPeers): Promise<void> {
+    if (this.replacedPeers.has(peers)) return;
+    this.replacedPeers.add(peers);
+    await Promise.race([this.running(nameOf(region, place)).stop(), sleep(this.clock, restartMillisMax)]);
+    peers.crash();
+    await this.join(region, place).start();
   }
 
   /** Event log whose calls fail while its database is stopped. */
@@ -299,6 +345,17 @@ export class MemoryWorld {
   }
 
   region(name: string): RegionProcess {
+    return this.running(name).process;
+  }
+
+  /** The guard and the join command of a process. Needs the option `hasGuards`. */
+  guarded(name: string): Region {
+    const region = this.guardedProcesses.get(name);
+    assert(region !== undefined, `${name} has no guard`);
+    return region;
+  }
+
+  private running(name: string): RunningProcess {
     const process = this.processes.get(name);
     assert(process !== undefined, `there is no region ${name}`);
     return process;
@@ -376,6 +433,10 @@ export class MemoryWorld {
   shardOf(type: string, id: string): number {
     return shardOfEntity({ type, id }, { shards: this.shards, types: this.options.types ?? likes });
   }
+}
+
+function nameOf(region: string, place: number): string {
+  return place === 1 ? region : `${region}#${place}`;
 }
 
 function pause(paused: Map<string, Promise<void>>, region: string): () => void {

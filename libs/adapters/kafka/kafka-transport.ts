@@ -116,16 +116,10 @@ export class KafkaTransport implements Transport {
     };
   }
 
-  /**
-   * The last record of each partition of this region's own topic in the local cluster. Empty if Kafka has deleted them.
-   *
-   * @throws TransportUnavailable
-   */
   lastOwnRecords(): Promise<readonly IncomingRecord[]> {
     return this.#lastRecordsOf(topicOf(this.#settings.region));
   }
 
-  /** The last record of the control topic in the local cluster. @throws TransportUnavailable */
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
     return (await this.#lastRecordsOf(controlTopic))[0];
   }

@@ -5,6 +5,7 @@ import type { Clock } from './clock.js';
 import type { EventLog } from './event-log.js';
 import type { Peers, LocalProcesses, ProtocolRange } from './peers.js';
 import type { Hashing, Random, RecordAuth, TokenAuth } from './record-auth.js';
+import type { RegionDatabase } from './region-database.js';
 import type { Telemetry } from './telemetry.js';
 import type { Transport } from './transport.js';
 
@@ -20,6 +21,13 @@ export interface RegionPorts {
   readonly random: Random;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
+}
+
+/** The further interfaces of a region that checks its database (PROTOCOL §9). */
+export interface GuardedPorts extends RegionPorts {
+  readonly database: RegionDatabase;
+  /** Ends this process and starts another one: the region uses another actor now, or its components could not start. */
+  readonly restart: () => void;
 }
 
 export interface RegionProcessConfig {

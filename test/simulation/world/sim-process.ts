@@ -42,6 +42,14 @@ class SimTransport implements Transport {
     return this.life.whenActive(this.inner.writeControlRecord(...message));
   }
 
+  lastOwnRecords(): Promise<readonly IncomingRecord[]> {
+    return this.life.whenActive(this.inner.lastOwnRecords());
+  }
+
+  lastControlRecord(): Promise<IncomingRecord | undefined> {
+    return this.life.whenActive(this.inner.lastControlRecord());
+  }
+
   isConnected(): boolean {
     return this.inner.isConnected();
   }

@@ -1,0 +1,39 @@
+import type { Actor } from '@atoll/core/clocks/dot.js';
+import type { DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import type { MemoryDatabase } from './memory-database.js';
+
+/** The identity of a database in memory, as one process uses it. */
+export class MemoryRegionDatabase implements RegionDatabase {
+  /** The actor with which the process has started. */
+  private readonly actor: Actor;
+
+  /** @param newActor returns an actor that no database has had */
+  constructor(
+    private readonly database: MemoryDatabase,
+    private readonly newActor: () => Actor,
+  ) {
+    this.actor = database.identity.actor;
+  }
+
+  async read(): Promise<DatabaseState> {
+    const { identity, isConfirmed, serverStart, isServerChecked, renewals, loss } = this.database;
+    const { actor } = identity;
+    return { actor, isConfirmed, serverStart: String(serverStart), isServerChecked, renewals, loss };
+  }
+
+  async confirm(serverStart: string, isConfirmed: boolean): Promise<void> {
+    if (this.database.identity.actor !== this.actor) return;
+    this.database.isConfirmed ||= isConfirmed;
+    this.database.checkedServerStart = Number(serverStart);
+  }
+
+  async recordLoss(reason: string): Promise<void> {
+    this.database.loss ??= reason;
+  }
+
+  async replaceActor(replaces: readonly Actor[]): Promise<boolean> {
+    if (this.database.identity.actor !== this.actor) return false;
+    this.database.replaceActor(this.newActor(), replaces);
+    return true;
+  }
+}
