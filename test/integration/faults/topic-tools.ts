@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { Kafka, logLevel, Partitioners, type KafkaMessage } from 'kafkajs';
 import '@atoll/adapters/kafka/kafkajs/patch-idle-timer.js';
 import pg from 'pg';
+import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
 import { topicOf } from '@atoll/engine/ports/transport.js';
 import type { FaultHarness } from './fault-harness.js';
@@ -65,7 +66,7 @@ async function readTopic(cluster: Kafka, topic: string, sinceMillis: number): Pr
   return records;
 }
 
-/** Publishes every record of a region's topic since a time again. Returns the number of records. */
+/** Publishes every record of a region's topic since a time again. Returns the number of events in them. */
 export async function republishTopic(
   harness: FaultHarness,
   { cluster, origin, times }: { readonly cluster: string; readonly origin: string; readonly times: number },
@@ -88,7 +89,7 @@ export async function republishTopic(
     }
   }
   await producer.disconnect();
-  return records.length;
+  return records.flatMap(({ message }) => unpackEvents(message.value ?? new Uint8Array()) ?? []).length;
 }
 
 const otherConnections = `

@@ -37,6 +37,17 @@ async function redeliverAll(region: string, sinceMillis: number): Promise<void> 
   await waitFor(async () => (await harness.counter(region, 'events_redelivered_total')) >= received);
 }
 
+/** The number of events in a topic depends on the speed of the machine. It can even be 0 shortly after a start. */
+async function repeatRecords(topic: (typeof pairs)[number], sinceMillis: number): Promise<void> {
+  const redelivered = (): Promise<number> => harness.counter(topic.cluster, 'events_redelivered_total');
+  const before = await redelivered();
+  let events = 0;
+  await waitFor(
+    async () => (events = await republishTopic(harness, { ...topic, times: 2 }, sinceMillis)) > 0,
+  );
+  await waitFor(async () => (await redelivered()) >= before + events);
+}
+
 it(
   'loses nothing and applies nothing twice when topics are redelivered, records repeated and links cut in one direction',
   async () => {
@@ -45,13 +56,7 @@ it(
     try {
       await load.untilSucceeded(300);
       await redeliverAll('eu', sinceMillis);
-      for (const topic of republished) {
-        const before = await harness.counter(topic.cluster, 'events_redelivered_total');
-        await republishTopic(harness, { ...topic, times: 2 }, sinceMillis);
-        const isRedelivered = async (): Promise<boolean> =>
-          (await harness.counter(topic.cluster, 'events_redelivered_total')) > before + 100;
-        await waitFor(isRedelivered);
-      }
+      for (const topic of republished) await repeatRecords(topic, sinceMillis);
       await cutBetween(harness.stack, 'us', 'eu', true);
       await load.untilSucceeded(commandsDuringCut);
       await healBetween(harness.stack, 'us', 'eu');
