@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { createRegionClient } from '@atoll/client';
+import { createRegionClient } from '@atoll/client/admin';
 import type { ConnectedAtoll, Operation } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 

@@ -1,4 +1,4 @@
 /** `@atoll/client/internal`: what the other packages of Atoll share with the client. It can change in any release. */
 export { shownEverywhere } from './convergence.js';
 export { connectHttp, type HttpCall, type HttpConnection } from './http-connection.js';
-export { backoffMillis, classifyFailure, retryRead } from './retry.js';
+export { backoffMillis, classifyFailure, retryRead, retryWrite, type RetryOutcome } from './retry.js';

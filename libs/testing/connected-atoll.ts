@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { AtollError, connectAtoll, type Session } from '@atoll/client';
 import {
-  AtollError,
   awaitConvergence,
-  connectAtoll,
+  handOverAll,
+  joinRegion,
   NotConverged,
+  removeRegion,
   type RegionClient,
-  type Session,
-} from '@atoll/client';
-import { handOverAll, joinRegion, removeRegion } from '@atoll/client/admin';
+} from '@atoll/client/admin';
 
 /** Regions that are running, wherever that is. `D` is the type of the declaration. */
 export interface ConnectedAtoll<D = unknown, Region extends string = string> {

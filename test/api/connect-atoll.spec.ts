@@ -9,10 +9,10 @@ import {
   RequestRefused,
   type AtollClient,
   type AtollOptions,
-  type RegionClient,
   type RepeatableRequest,
   type Session,
 } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import type { apiDeclaration } from './declaration.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';

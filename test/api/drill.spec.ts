@@ -5,8 +5,8 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import { awaitConvergence, connectAtoll, createRegionClient, type RegionClient } from '@atoll/client';
-import { findProblems } from '@atoll/client/admin';
+import { connectAtoll } from '@atoll/client';
+import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
 import {
   drill,
   drillDeployed,

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { buildProgram } from '@atoll/cli/program.js';
-import { createRegionClient } from '@atoll/client';
+import { createRegionClient } from '@atoll/client/admin';
 import tour from '../../apps/demo/tour/atoll.config.js';
 import { readText, trackedFiles } from '../conventions/repository.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';

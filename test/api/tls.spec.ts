@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { credentials, makeClientConstructor, type ServiceError } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
-import { createRegionClient } from '@atoll/client';
+import { createRegionClient } from '@atoll/client/admin';
 import { CertificateAuthority } from './certificate-authority.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed, vi } from 'vitest';
 import type { EntityRead, EntityRef, FieldOperation, WriteResult } from '@atoll/api/types.js';
-import { createRegionClient, type RegionClient } from '@atoll/client';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { rehearse, startAtoll, type DrillPlan, type TestAtoll } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 import { repositoryRoot } from '../paths.js';

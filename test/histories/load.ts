@@ -10,7 +10,7 @@ import {
   type SequentialClient,
 } from '@atoll/checkers/workload/sequential-client.js';
 import { createWorkload } from '@atoll/checkers/workload/workload.js';
-import { awaitConvergence, type RegionClient } from '@atoll/client';
+import { awaitConvergence, type RegionClient } from '@atoll/client/admin';
 import { until } from '../integration/until.js';
 
 /** What a client sends in one turn. `turn` counts the turns of the whole load, so it can be written as a unique value. */

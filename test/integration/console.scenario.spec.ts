@@ -8,8 +8,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, onTestFi
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
 import type { JsonObject } from '@atoll/api/types.js';
-import { createRegionClient } from '@atoll/client';
-import { joinRegion, removeRegion } from '@atoll/client/admin';
+import { createRegionClient, joinRegion, removeRegion } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';

@@ -5,14 +5,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, type TestContext } from 'vitest';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
-import {
-  createRegionClient,
-  newMutationId,
-  NoResponse,
-  RequestRefused,
-  type RegionClient,
-} from '@atoll/client';
-import { handOverAll } from '@atoll/client/admin';
+import { newMutationId, NoResponse, RequestRefused } from '@atoll/client';
+import { createRegionClient, handOverAll, type RegionClient } from '@atoll/client/admin';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { paceOf } from '@atoll/checkers/workload/progress.js';
 import { atollProgram } from '../../libs/testing/atoll-program.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { awaitConvergence } from '@atoll/client';
+import { awaitConvergence } from '@atoll/client/admin';
 import { documentFileDefault } from '@atoll/demo/tour/tour-files.js';
 import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { readDocumentFile } from '@atoll/checkers/workload/document-file.js';

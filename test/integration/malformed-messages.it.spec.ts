@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
-import { createRegionClient, newMutationId, type RegionClient } from '@atoll/client';
+import { newMutationId } from '@atoll/client';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { GrpcPeers } from '@atoll/adapters/grpc/grpc-peers.js';
 import { CallAuthenticator, type CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
 import { startPeerServer } from '@atoll/adapters/grpc/peer-service.js';

@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'vitest';
-import type { RegionClient } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import { checkConsistency } from '@atoll/checkers/consistency/check-consistency.js';
 import { readConflicts } from '@atoll/checkers/workload/evidence.js';
 import { readField, type Load } from '../histories/load.js';

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, inject, it, vi, type TestContext } from 'vitest';
 import { parse } from 'yaml';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { createRegionClient, type RegionClient } from '@atoll/client';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { requiredProgram } from '../required-program.js';

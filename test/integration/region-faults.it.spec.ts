@@ -1,7 +1,12 @@
 import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { awaitConvergence, type RegionClient } from '@atoll/client';
-import { handOver, readTopology, revokeEscrow } from '@atoll/client/admin';
+import {
+  awaitConvergence,
+  handOver,
+  readTopology,
+  revokeEscrow,
+  type RegionClient,
+} from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import type {} from './global-setup.js';
 import { clusterOf } from './faults/topic-tools.js';

@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander';
-import { createRegionClient, type RegionClient, type RegionClientOptions } from '@atoll/client';
+import { createRegionClient, type RegionClient, type RegionClientOptions } from '@atoll/client/admin';
 import { usage } from '../terminal/exit.js';
 import { readCount } from './invocation.js';
 import { findRunningStack, portBaseDefault } from './running-stack.js';

@@ -1,13 +1,6 @@
 import type { Command } from 'commander';
-import {
-  AtollError,
-  newMutationId,
-  NoResponse,
-  RequestRefused,
-  type CallOptions,
-  type RegionClient,
-  type WriteOptions,
-} from '@atoll/client';
+import { AtollError, newMutationId, NoResponse, RequestRefused } from '@atoll/client';
+import type { CallOptions, RegionClient, WriteOptions } from '@atoll/client/admin';
 import type {
   EntityRead,
   EntityRef,

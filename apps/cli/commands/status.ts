@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { NoResponse, RequestRefused, type RegionClient } from '@atoll/client';
+import { NoResponse, RequestRefused } from '@atoll/client';
 import {
   incompatibilitiesOf,
   isSilent,
@@ -7,6 +7,7 @@ import {
   readMembers,
   readTopology,
   type LinkInfo,
+  type RegionClient,
   type StrongMembers,
   type Topology,
 } from '@atoll/client/admin';

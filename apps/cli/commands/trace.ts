@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { NoResponse, RequestRefused, type RegionClient } from '@atoll/client';
-import { readDiscarded, readQuarantine, readShards } from '@atoll/client/admin';
+import { NoResponse, RequestRefused } from '@atoll/client';
+import { readDiscarded, readQuarantine, readShards, type RegionClient } from '@atoll/client/admin';
 import type { EntityRef, HistoryEntry, HistoryPage } from '@atoll/api/types.js';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';

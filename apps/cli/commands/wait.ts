@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { awaitConvergence } from '@atoll/client';
+import { awaitConvergence } from '@atoll/client/admin';
 import { exitCodes } from '../terminal/exit.js';
 import { addEndpointOptions, connectRegions, type EndpointFlags } from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';

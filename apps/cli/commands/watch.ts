@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
-import { NoResponse, type RegionClient } from '@atoll/client';
+import { NoResponse } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import type { Notice } from '@atoll/api/types.js';
 import { exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';

@@ -1,7 +1,8 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { EntityRef } from '@atoll/api/types.js';
-import { AtollError, type RegionClient } from '@atoll/client';
+import { AtollError } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import type { RegionChange, RegionContact } from './console-api.js';
 
 const reconnectMillis = 500;

@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import pg from 'pg';
 import { chromium } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { createRegionClient, type RegionClient } from '@atoll/client';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { attachDebugger } from '@atoll/test/attach-debugger.js';
 import { build } from '@atoll/test/build.js';
 import { repositoryRoot } from '@atoll/test/paths.js';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { resolve } from 'node:path';
-import { createRegionClient, type RegionClient } from '@atoll/client';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { checkWritable, makeOpenDirectory } from '@atoll/devstack/processes/directories.js';
 import { DevStackError } from '@atoll/devstack/errors.js';
 import type { RegionAddress } from '@atoll/devstack/regions/region-process.js';

@@ -1,7 +1,7 @@
 import { statfs } from 'node:fs/promises';
 import { freemem, homedir, tmpdir } from 'node:os';
 import { dirname } from 'node:path';
-import { createRegionClient } from '@atoll/client';
+import { createRegionClient } from '@atoll/client/admin';
 import { isFree, planPorts } from '@atoll/devstack/ports.js';
 import { findCondaTool } from '@atoll/devstack/programs/conda-forge.js';
 import { findProgram } from '@atoll/devstack/programs/find-programs.js';

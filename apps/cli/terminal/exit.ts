@@ -1,4 +1,5 @@
-import { NoResponse, NotConverged, RequestRefused } from '@atoll/client';
+import { NoResponse, RequestRefused } from '@atoll/client';
+import { NotConverged } from '@atoll/client/admin';
 
 /** The exit codes of the program, for scripts. docs/reference/cli.md explains them. */
 export const exitCodes = {

@@ -1,5 +1,5 @@
-import { newMutationId, retryWrite, type RetryOutcome } from '@atoll/client';
-import { retryRead } from '@atoll/client/internal';
+import { newMutationId } from '@atoll/client';
+import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/internal';
 import type { EntityRef, Json, JsonObject, WriteResult } from '@atoll/api/types.js';
 import { CommandFailed, exitCodes } from '@atoll/cli/terminal/exit.js';
 import type { Table } from '@atoll/cli/terminal/table.js';

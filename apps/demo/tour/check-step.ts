@@ -1,4 +1,4 @@
-import type { RegionClient } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { rulesOf } from '@atoll/checkers/history/field-rules.js';
 import { totalsOf, totalsText } from '@atoll/checkers/workload/retail-plan.js';

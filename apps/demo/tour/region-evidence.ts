@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { RegionClient } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import { shownEverywhere } from '@atoll/client/internal';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
 import { concurrencyOf, type Concurrency } from '@atoll/checkers/history/concurrency.js';

@@ -1,4 +1,4 @@
-import type { RegionClient } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import type { DevStack } from '@atoll/devstack/stack.js';
 import { cutAll, healAll, rankedPairs } from '@atoll/devstack/links.js';
 import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';

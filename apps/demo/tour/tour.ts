@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import type { DevRegions } from '@atoll/cli/dev/dev.js';
-import { awaitConvergence, NotConverged } from '@atoll/client';
+import { awaitConvergence, NotConverged } from '@atoll/client/admin';
 import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { startLagProbe } from '@atoll/checkers/workload/lag-probe.js';
 import { createWorkload } from '@atoll/checkers/workload/workload.js';

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { newMutationId, RequestRefused, type RegionClient, type RetryOutcome } from '@atoll/client';
-import { backoffMillis, classifyFailure } from '@atoll/client/internal';
+import { newMutationId, RequestRefused } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
+import { backoffMillis, classifyFailure, type RetryOutcome } from '@atoll/client/internal';
 import type { BatchChange, WriteResult } from '@atoll/api/types.js';
 import { clientOf, recordWrite, partOf, type ChangeRequest, type Workload } from './workload.js';
 

@@ -1,4 +1,4 @@
-import type { RegionClient } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import { retryRead, shownEverywhere } from '@atoll/client/internal';
 import type {
   Conflict,

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { Notice } from '@atoll/api/types.js';
-import type { RegionClient } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import { startLagProbe } from './lag-probe.js';
 
 interface Beat {

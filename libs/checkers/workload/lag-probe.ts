@@ -1,4 +1,5 @@
-import { newMutationId, type Feed, type RegionClient } from '@atoll/client';
+import { newMutationId } from '@atoll/client';
+import type { Feed, RegionClient } from '@atoll/client/admin';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export interface LagMillis {

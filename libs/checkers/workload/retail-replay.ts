@@ -1,5 +1,6 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import { newMutationId, retryWrite, type RetryOutcome } from '@atoll/client';
+import { newMutationId } from '@atoll/client';
+import { retryWrite, type RetryOutcome } from '@atoll/client/internal';
 import { changeInBatch, type BatchedChange } from './batch.js';
 import type { Pace, Progress } from './progress.js';
 import type { RetailLine } from './retail-file.js';

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { NoResponse, RequestRefused, type RegionClient } from '@atoll/client';
+import { NoResponse, RequestRefused } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import type { EntityRead, Json, WriteResult } from '@atoll/api/types.js';
 import { openRecorder } from '../history/history-recorder.js';
 import { startClient, type ClientOptions } from './sequential-client.js';

@@ -1,12 +1,6 @@
-import {
-  newMutationId,
-  NoResponse,
-  RequestRefused,
-  retryWrite,
-  type RegionClient,
-  type RetryOutcome,
-} from '@atoll/client';
-import { retryRead } from '@atoll/client/internal';
+import { newMutationId, NoResponse, RequestRefused } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
+import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/internal';
 import type { EntityRead, EntityRef, Json, WriteResult } from '@atoll/api/types.js';
 import type { OperationLine, Part } from '../history/history-line.js';
 import {

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { NoResponse, type RegionClient } from '@atoll/client';
+import { NoResponse } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import type { BatchChange, BatchOutcome, FieldOperation } from '@atoll/api/types.js';
 import { openRecorder } from '../history/history-recorder.js';
 import { changeInBatch } from './batch.js';

@@ -1,4 +1,6 @@
-import { NoResponse, type RegionClient, type RetryOutcome } from '@atoll/client';
+import { NoResponse } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
+import type { RetryOutcome } from '@atoll/client/internal';
 import type { EntityRef, FieldOperation, Json } from '@atoll/api/types.js';
 import { entryField, type OperationLine, type Outcome, type Part } from '../history/history-line.js';
 import type { HistoryRecorder } from '../history/history-recorder.js';

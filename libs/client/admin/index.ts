@@ -1,4 +1,6 @@
-/** `@atoll/client/admin`: what operators do with regions, for scripts. */
-export * from './operations.js';
-export * from './health.js';
-export { handOverAll } from './hand-over-all.js';
+/** `@atoll/client/admin`: the client of one region, and what operators do with it. Applications use sessions instead. */
+export * from './browser.js';
+export { awaitConvergence, NotConverged } from '../convergence.js';
+export type { Feed, FeedQuery } from '../feed.js';
+export * from '../region-client.js';
+export type * from '@atoll/api/types.js';

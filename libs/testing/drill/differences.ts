@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import type { RegionClient } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import { shownEverywhere } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';

@@ -1,8 +1,8 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connectAtoll, NotConverged, type RegionClient } from '@atoll/client';
-import { findProblems } from '@atoll/client/admin';
+import { connectAtoll } from '@atoll/client';
+import { findProblems, NotConverged, type RegionClient } from '@atoll/client/admin';
 import type { ConnectedAtoll } from '../connected-atoll.js';
 import { startAtoll, type StartOptions, type TestAtoll } from '../start-atoll.js';
 import { countForks, findDifferences, pagesOf } from './differences.js';

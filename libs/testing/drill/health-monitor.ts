@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RegionClient } from '@atoll/client';
-import { readHealth } from '@atoll/client/admin';
+import { readHealth, type RegionClient } from '@atoll/client/admin';
 import type { LagSample } from './measure.js';
 
 /** A problem that a region began to report, or that it does not respond. */

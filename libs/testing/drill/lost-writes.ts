@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AtollError, type RegionClient, type WriteState, type Written } from '@atoll/client';
+import { AtollError, type Written } from '@atoll/client';
+import type { RegionClient, WriteState } from '@atoll/client/admin';
 import type { AcknowledgedWrite } from './load.js';
 
 /** An acknowledged write that a region does not have. */

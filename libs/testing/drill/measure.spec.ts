@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { RegionClient, Written } from '@atoll/client';
+import type { Written } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
 import { RequestRefused } from '@atoll/client';
 import { encodeVersion } from '@atoll/api/etag.js';
 import type { Sample } from './load.js';

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createRegionClient, incompleteWrite, type RegionClient } from '@atoll/client';
+import { incompleteWrite } from '@atoll/client';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';

@@ -1,5 +1,5 @@
-import { newMutationId, type CallOptions, type RegionClient, type WriteOptions } from '@atoll/client';
-import { handOver } from '@atoll/client/admin';
+import { newMutationId } from '@atoll/client';
+import { handOver, type CallOptions, type RegionClient, type WriteOptions } from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
 import { delayBetween, type DelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import { percentilesOf, type Percentiles } from '../../bench/statistics.js';

@@ -1,8 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { createRegionClient, type RegionClient } from '@atoll/client';
-import { readLinks, readQuarantine, readTopology } from '@atoll/client/admin';
+import {
+  createRegionClient,
+  readLinks,
+  readQuarantine,
+  readTopology,
+  type RegionClient,
+} from '@atoll/client/admin';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { delayBetween, loadDelayMatrix, type Latency } from '@atoll/devstack/delay-matrix.js';
 import { pairsOf } from '@atoll/devstack/links.js';

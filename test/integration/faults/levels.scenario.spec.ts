@@ -1,13 +1,12 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, inject, it } from 'vitest';
+import { incompleteWrite, newMutationId, RequestRefused } from '@atoll/client';
 import {
-  incompleteWrite,
-  newMutationId,
-  RequestRefused,
+  handOver,
+  readTopology,
   type CallOptions,
   type RegionClient,
   type WriteOptions,
-} from '@atoll/client';
-import { handOver, readTopology } from '@atoll/client/admin';
+} from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
 import type { EntityRef } from '@atoll/api/types.js';
 import { cutBetween, healAll } from '@atoll/devstack/links.js';

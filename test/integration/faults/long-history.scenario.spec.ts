@@ -1,6 +1,7 @@
 import pg from 'pg';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { awaitConvergence, newMutationId } from '@atoll/client';
+import { newMutationId } from '@atoll/client';
+import { awaitConvergence } from '@atoll/client/admin';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';

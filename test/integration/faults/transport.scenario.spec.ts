@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import type { EntityRef } from '@atoll/api/types.js';
-import { awaitConvergence, newMutationId } from '@atoll/client';
+import { newMutationId } from '@atoll/client';
+import { awaitConvergence } from '@atoll/client/admin';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';

@@ -1,0 +1,4 @@
+/** The part of `@atoll/client/admin` that needs no module of Node. The console uses it. */
+export * from './operations.js';
+export * from './health.js';
+export { handOverAll } from './hand-over-all.js';
