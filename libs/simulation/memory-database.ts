@@ -7,9 +7,9 @@ import {
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
+import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import {
   CommitRefused,
-  firstActors,
   type CheckpointRow,
   type ConflictRow,
   type CursorRow,
@@ -17,7 +17,6 @@ import {
   type MutationRow,
   type DiscardedRow,
   type RegionIdentity,
-  type ShardActors,
   type ShardCommit,
   type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';

@@ -8,6 +8,7 @@ import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
 import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
+import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import {
   undecidedReason,
   type ArrivalPage,
@@ -29,7 +30,6 @@ import {
   type ProcessRow,
   type RegionCursorRow,
   type RegionIdentity,
-  type ShardActors,
   type ShardCommit,
   type ShardImage,
   type ShardOwner,

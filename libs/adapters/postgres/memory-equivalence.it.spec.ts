@@ -1,13 +1,8 @@
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Dot } from '@atoll/core/clocks/dot.js';
-import {
-  CommitRefused,
-  firstActors,
-  type EventLog,
-  type Fence,
-  type ShardCommit,
-} from '@atoll/engine/ports/event-log.js';
+import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
+import { CommitRefused, type EventLog, type Fence, type ShardCommit } from '@atoll/engine/ports/event-log.js';
 import {
   cart,
   conflictRow,

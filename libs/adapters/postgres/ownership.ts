@@ -1,5 +1,6 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
-import type { Fence, ProcessRow, ShardActors, ShardOwner } from '@atoll/engine/ports/event-log.js';
+import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { Fence, ProcessRow, ShardOwner } from '@atoll/engine/ports/event-log.js';
 import type { Connections } from './connections.js';
 import { readActors, writeActors } from './shard-actors.js';
 import { int2Array, int8Array } from './protocol/binary-array.js';

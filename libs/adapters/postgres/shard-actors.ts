@@ -3,7 +3,7 @@ import {
   type Removal,
   type ShardActors,
   type Succession,
-} from '@atoll/engine/ports/event-log.js';
+} from '@atoll/core/lifecycle/shard-actors.js';
 
 interface StoredActors {
   readonly isJoined: boolean;

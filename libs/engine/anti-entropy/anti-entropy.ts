@@ -1,10 +1,10 @@
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
-import { isReplaced } from '../ports/event-log.js';
 import { PeerUnavailable, type Heartbeat, type ShardCursors, type ShardHeartbeat } from '../ports/peers.js';
 import type { Staleness } from './staleness.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';

@@ -11,7 +11,6 @@ import { MutationLogCleaner } from '../history/mutation-log-cleaner.js';
 import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import { RegionCursors } from './region-cursors.js';
 import { Staleness } from './staleness.js';
-import { Successions } from '../lifecycle/successions.js';
 
 export type AntiEntropyComponents = ReturnType<typeof buildAntiEntropy>;
 
@@ -20,7 +19,7 @@ export function buildAntiEntropy(
   context: RegionContext,
   {
     owned: { workQueue, owners, horizon, clockGuard },
-    replication: { consumer, missing, peerTracker, proofs, receiver, stable },
+    replication: { missing, peerTracker, proofs, receiver, stable },
     agreement,
     links,
   }: {
@@ -55,13 +54,11 @@ export function buildAntiEntropy(
     owners,
   });
   const dependencies = new DependencyWatch(context, { workQueue, cursors, antiEntropy });
-  const successions = new Successions(context, { consumer, receiver, peerTracker, dependencies });
   return {
     cursors,
     staleness,
     antiEntropy,
     lostCommits,
-    successions,
     dependencies,
     mutationLogCleaner: new MutationLogCleaner(context, { workQueue, stable, horizon }),
     escrowKnowledge: new EscrowKnowledge(context, { staleness }),

@@ -1,5 +1,6 @@
 import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
-import { isLost, type UnappliedRow } from '../ports/event-log.js';
+import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
+import type { UnappliedRow } from '../ports/event-log.js';
 import type { AntiEntropy } from './anti-entropy.js';
 import type { RegionCursors } from './region-cursors.js';
 import type { WorkQueue } from '../executor/work-queue.js';

@@ -2,6 +2,7 @@ import { encodeVector, seqOf } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import { serves } from '@atoll/core/lifecycle/join-state.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
@@ -122,7 +123,7 @@ export class HeartbeatSender {
       return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch }] : [];
     });
     // Before the cursors are read: a shard that joins meanwhile may have more than they say.
-    const joining = new Set(claims.map(({ shard }) => shard).filter((shard) => !hasJoined(workQueue, shard)));
+    const joining = new Set(claims.map(({ shard }) => shard).filter((shard) => isJoining(workQueue, shard)));
     try {
       const [owned, { shards }] = await Promise.all([log.stillOwned(claims), cursors.readCommitted()]);
       return owned.map((shard) => {
@@ -172,8 +173,9 @@ export class HeartbeatSender {
   }
 }
 
-function hasJoined(workQueue: WorkQueue, shard: number): boolean {
-  return workQueue.stateOf(shard)?.actors.isJoined !== false;
+function isJoining(workQueue: WorkQueue, shard: number): boolean {
+  const state = workQueue.stateOf(shard);
+  return state !== undefined && !serves(state.joinState);
 }
 
 /**

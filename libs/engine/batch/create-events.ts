@@ -16,7 +16,7 @@ import type { Hashing } from '../ports/record-auth.js';
 import type { BatchDescriptions } from './batch-descriptions.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
-import { isLost, type MutationRow } from '../ports/event-log.js';
+import type { MutationRow } from '../ports/event-log.js';
 import { entityQuarantined, refuse, type CommandDecision, type Refused } from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import { clusterViewOf, type BatchContext } from './batch-context.js';
@@ -25,6 +25,7 @@ import { partsOf, type PreparedCommand, dependenciesFor } from '../shard/prepare
 import type { Cursor } from '../shard/shard-state.js';
 import { compare, firstMissing, includes } from '@atoll/core/clocks/version-vector.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
+import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import { escrowFields, escrowRevoked, isDiscarded } from '../shard/escrow-fields.js';
 
 /** The state of the batch before the command. `createEvents` does not change it. */

@@ -6,7 +6,8 @@ import { checkReadiness, type QuarantinedReason, type Readiness } from '@atoll/c
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { unreadableType } from '@atoll/core/events/event-codec.js';
 import { missingDependency, type Dependency } from '@atoll/core/sessions/dependencies.js';
-import { isLost, undecidedReason, type UnappliedRow } from '../ports/event-log.js';
+import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
+import { undecidedReason, type UnappliedRow } from '../ports/event-log.js';
 import { movingReason, rebuildingReason } from '../shard/strong-shard.js';
 import { Missing, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';

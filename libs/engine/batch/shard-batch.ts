@@ -9,6 +9,7 @@ import { checkPhase } from '@atoll/core/consensus/type-moves.js';
 import { isChain, emptyCursor, checkSequence } from '@atoll/core/events/sequence.js';
 import type { CursorRow, MutationRow, ShardCommit, UnappliedRow } from '../ports/event-log.js';
 import { isTypeMovesEntity } from '@atoll/core/consensus/records.js';
+import { serves } from '@atoll/core/lifecycle/join-state.js';
 import { BatchTypeMoves } from './batch-type-moves.js';
 import { BatchStrongLog } from './batch-strong-log.js';
 import { BatchDescriptions } from './batch-descriptions.js';
@@ -95,7 +96,7 @@ export class ShardBatch {
 
   /** Decides a command of this region, or finds the outcome of its first try. @throws Missing */
   decideCommand(command: PreparedCommand): CommandDecision {
-    if (!this.committed.actors.isJoined)
+    if (!serves(this.committed.joinState))
       return refuse(
         'unavailable',
         'this region joins the others with a new database, and accepts no writes yet',

@@ -10,7 +10,11 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { ConsensusRpc } from './consensus-rpc.js';
 import { Elections } from './elections.js';
+import { ActorChanges } from '../lifecycle/actor-changes.js';
 import { Joining } from '../lifecycle/joining.js';
+import { KafkaBacklog } from '../lifecycle/kafka-backlog.js';
+import { ShardRemovals } from '../lifecycle/shard-removals.js';
+import { Successions } from '../lifecycle/successions.js';
 import { KnownMemberships } from './known-memberships.js';
 import { StrongCommands, type StrongCommandsParts } from './strong-commands.js';
 import { LeaderReturn } from './leader-return.js';
@@ -29,8 +33,8 @@ export function buildConsensus(
   {
     owned: { clockGuard, commitHealth, owners, workQueue },
     memory: { entities },
-    replication: { peerTracker, stable },
-    antiEntropy: { antiEntropy, cursors, successions },
+    replication: { consumer, peerTracker, receiver, stable },
+    antiEntropy: { antiEntropy, cursors, dependencies },
     escrow: { decider, revocation },
     requests,
     processRequests,
@@ -77,6 +81,10 @@ export function buildConsensus(
     requests,
     processRequests,
   });
+  const actorChanges = new ActorChanges(context, { receiver, dependencies });
+  const kafkaBacklog = new KafkaBacklog(context, { consumer, receiver });
+  const successions = new Successions(context, { actorChanges, kafkaBacklog, peerTracker });
+  const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const consensusRpc = new ConsensusRpc(context, {
     processRequests,
     workQueue,
@@ -89,6 +97,7 @@ export function buildConsensus(
     memberships,
     typeMover,
     successions,
+    shardRemovals,
     peerTracker,
   });
   return {
@@ -103,7 +112,8 @@ export function buildConsensus(
       workQueue,
       owners,
       antiEntropy,
-      successions,
+      actorChanges,
+      kafkaBacklog,
       requests,
       memberships,
       leaders,
@@ -112,7 +122,7 @@ export function buildConsensus(
     removals: new Removals(context, {
       workQueue,
       antiEntropy,
-      successions,
+      shardRemovals,
       requests,
       peerTracker,
       consensusRpc,

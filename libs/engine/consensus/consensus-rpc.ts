@@ -3,14 +3,15 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { latestOf, mayLead } from '@atoll/core/consensus/membership.js';
 import { isMembership, parseProposal } from '@atoll/core/consensus/records.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
-import { isReplaced } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { ShardStatus } from '../ports/service.js';
 import type { Elections, Handover } from './elections.js';
 import type { LeaderTracker } from './leader-tracker.js';
+import type { ShardRemovals } from '../lifecycle/shard-removals.js';
 import type { Successions } from '../lifecycle/successions.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { KnownMemberships } from './known-memberships.js';
@@ -42,7 +43,8 @@ export interface ConsensusRpcParts {
   readonly revocation: Pick<EscrowRevocation, 'handleVote' | 'handleWithdraw' | 'revoke'>;
   readonly owners: ShardOwners;
   readonly memberships: KnownMemberships;
-  readonly successions: Pick<Successions, 'handle' | 'remove' | 'removal'>;
+  readonly successions: Pick<Successions, 'handle'>;
+  readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf'>;
   readonly typeMover: Pick<TypeMover, 'begin' | 'modeAt'>;
 }
@@ -305,11 +307,11 @@ export class ConsensusRpc {
       case 'move':
         return this.parts.typeMover.begin(state, request);
       case 'join':
-        return this.parts.successions.handle(state, request.succession, new Map(request.lastSeqs));
+        return this.parts.successions.handle(state, request.succession, request.lastSeqs);
       case 'remove':
-        return this.parts.successions.remove(state, request.region, request.actors);
+        return this.parts.shardRemovals.remove(state, request.region, request.actors);
       case 'removal':
-        return Promise.resolve(this.parts.successions.removal(state, request.region));
+        return Promise.resolve(this.parts.shardRemovals.removal(state, request.region));
       case 'mode':
         return this.parts.typeMover.modeAt(state, request.type);
       case 'vote':

@@ -9,9 +9,10 @@ import {
   type PromiseResult,
 } from '@atoll/core/consensus/promises.js';
 import { positionOf, reaches, type Position } from '@atoll/core/consensus/strong-log.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
+import { serves, votes } from '@atoll/core/lifecycle/join-state.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import { isReplaced } from '../ports/event-log.js';
 import { type ShardState, storedVector } from '../shard/shard-state.js';
 import { Interval } from '../runtime/interval.js';
 import type { PeerProgress, LeaderTracker } from './leader-tracker.js';
@@ -123,7 +124,7 @@ export class Elections {
     const { workQueue, leaders, memberships } = this.parts;
     const state = workQueue.stateOf(shard);
     const tracked = leaders.progressOf(shard);
-    if (!state?.mayVote || !tracked || tracked.isCampaigning) return;
+    if (!state || !votes(state.joinState) || !tracked || tracked.isCampaigning) return;
     if (!this.context.knownTypes.hasStrong && state.strong.isUnused) return;
     const now = clock.monotonicMillis();
     const { latest } = memberships;
@@ -180,10 +181,10 @@ export class Elections {
   }
 
   /** Random, as in Raft. For the first election of a shard the order of candidates decides instead. */
-  private drawElectionTimeout({ shard, strong, actors }: ShardState): number {
+  private drawElectionTimeout({ shard, strong, joinState }: ShardState): number {
     const { timing, random, log } = this.context;
     // As a leader, a region that has not joined would accept no commands.
-    if (!actors.isJoined) return timing.electionMillis * joiningTimeouts * (1 + random.fraction());
+    if (!serves(joinState)) return timing.electionMillis * joiningTimeouts * (1 + random.fraction());
     if (!strong.isUnused) return timing.electionMillis * (1 + random.fraction());
     const rank = this.candidatesFor(shard).indexOf(log.identity.region);
     return timing.electionMillis * (rank + random.fraction() / 4);
@@ -225,7 +226,7 @@ export class Elections {
         'invalid_request',
         `${log.identity.region} is not a member that may lead shards`,
       );
-    if (!state.actors.isJoined)
+    if (!serves(state.joinState))
       throw new OperatingError(
         'not_leader',
         `${log.identity.region} joins with a new database, and cannot lead yet`,
@@ -333,7 +334,7 @@ export class Elections {
   ): Promise<Extract<Response, { readonly kind: 'promised' }>> {
     const { progress } = this.context;
     const { workQueue, memberships } = this.parts;
-    const mayPromise = state.mayVote && (await memberships.observeWhenStored(state, epoch));
+    const mayPromise = votes(state.joinState) && (await memberships.observeWhenStored(state, epoch));
     const result: PromiseResult = mayPromise
       ? await workQueue.task(state.shard, (batch) => batch.strong.promise(epoch), noSubjects)
       : { kind: 'refused', promised: state.strong.consensus.promised };
@@ -357,7 +358,7 @@ export class Elections {
     const hasLease = this.context.clock.monotonicMillis() < state.leaseUntilMillis;
     const granted =
       hasLease &&
-      state.mayVote &&
+      votes(state.joinState) &&
       preVote(consensus, epoch, hasLeader) &&
       !this.comesBefore(state, epoch, candidate);
     return { kind: 'prevoted', granted, promised: consensus.promised };

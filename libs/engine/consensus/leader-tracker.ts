@@ -10,7 +10,8 @@ import {
 import { compareEpochs, isAbove, noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import { ackOf, decidedPosition, leaderEpoch, type Ack } from '@atoll/core/consensus/promises.js';
 import { isMajority } from '@atoll/core/consensus/membership.js';
-import { isReplaced } from '../ports/event-log.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
+import { votes } from '@atoll/core/lifecycle/join-state.js';
 import type { CommitHealth } from '../executor/commit-health.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
@@ -103,7 +104,7 @@ export class LeaderTracker {
     const termStart = findTermStart(strong.consensus.termStarts, strong.consensus.promised);
     if (!termStart) return;
     if (leaderEpoch(strong.consensus, this.ownActor)) this.countAcks(state);
-    else if (state.mayVote)
+    else if (votes(state.joinState))
       this.send(regionOf(termStart.leader), {
         kind: 'ack',
         shards: [[state.shard, this.ackOf(state)]],
@@ -229,7 +230,7 @@ export class LeaderTracker {
         if (!state) hasOtherShards = true;
         else {
           this.receiveHeartbeat(region, state, decided);
-          if (state.mayVote) acks.push([shard, this.ackOf(state)]);
+          if (votes(state.joinState)) acks.push([shard, this.ackOf(state)]);
         }
       }
       if (acks.length > 0) this.send(region, { kind: 'ack', shards: acks, actor: this.ownActor });

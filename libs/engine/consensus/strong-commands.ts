@@ -3,12 +3,14 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { isConfirmedByMajority } from '@atoll/core/consensus/promises.js';
 import { sameEpoch, type Epoch } from '@atoll/core/consensus/epoch.js';
 import { typeMovesEntity } from '@atoll/core/consensus/records.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
+import { votes } from '@atoll/core/lifecycle/join-state.js';
 import { lastDot, type DecidedCommand } from '../protocol/command-codec.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CommandDecider } from '../escrow/command-decider.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
-import { isReplaced, undecidedReason } from '../ports/event-log.js';
+import { undecidedReason } from '../ports/event-log.js';
 import { type ShardState, checkStrongRead } from '../shard/shard-state.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
@@ -198,7 +200,7 @@ export class StrongCommands {
 
   /** The epoch that this region promises, after a check with the database that this process still owns the shard. */
   async confirm(state: ShardState): Promise<Epoch> {
-    if (!state.mayVote)
+    if (!votes(state.joinState))
       throw new OperatingError('unavailable', 'this region may have forgotten a later promise');
     for (;;) {
       const { ownerEpoch } = state.fence;

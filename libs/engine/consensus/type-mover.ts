@@ -5,6 +5,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isClosedByAll, modeOf, strongBaseVector, type TypeMode } from '@atoll/core/consensus/type-moves.js';
+import { serves } from '@atoll/core/lifecycle/join-state.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
@@ -139,7 +140,7 @@ export class TypeMover {
     const { log, members } = this.context;
     const { workQueue } = this.parts;
     const { actor } = log.identity;
-    if (!state.actors.isJoined) return;
+    if (!serves(state.joinState)) return;
     try {
       const mode = modeOf(state.strong.moves, type);
       if (!mode.closed.has(actor))

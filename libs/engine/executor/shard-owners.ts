@@ -4,6 +4,8 @@ import { Signal } from '../runtime/signal.js';
 /** The process that owns each shard of the region, as `Ownership` last read it from the database. */
 export class ShardOwners {
   private rows: ReadonlyMap<number, ShardOwner> = new Map();
+  /** Counted once per reading, because each request asks for `areAllJoined`. */
+  private joinedCount = 0;
   /** How often the database has renewed its leases, also if it has forgotten some; 0 before the first renewal of this process. */
   renewals = 0;
   /** Wakes `Ownership`, which reads the owners again. */
@@ -16,11 +18,12 @@ export class ShardOwners {
 
   update(owners: readonly ShardOwner[]): void {
     this.rows = new Map(owners.map((owner) => [owner.shard, owner]));
+    this.joinedCount = owners.filter(({ actors }) => actors.isJoined).length;
   }
 
   /** Whether the region's database has joined in all shards (PROTOCOL §9). */
   get areAllJoined(): boolean {
-    return this.rows.size > 0 && [...this.rows.values()].every(({ actors }) => actors.isJoined);
+    return this.joinedCount > 0 && this.joinedCount === this.rows.size;
   }
 
   /** Whether the database joins in place of an earlier one of the region. */

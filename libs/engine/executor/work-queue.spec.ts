@@ -1,6 +1,5 @@
 import { assert, describe, expect, it } from 'vitest';
 import type { OperatingError } from '@atoll/core/errors.js';
-import { firstActors } from '../ports/event-log.js';
 import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { limitsDefault } from '../ports/limits.js';
 import type { Clock } from '../ports/clock.js';
@@ -11,6 +10,7 @@ import { createShardState } from '../shard/shard-state.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
+import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
 
 const image = {
   fence: { ownerEpoch: 1, batch: 0, lastSeq: 0 },

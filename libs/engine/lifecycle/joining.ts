@@ -1,76 +1,101 @@
-import { formatDot, regionOf, type Actor } from '@atoll/core/clocks/dot.js';
-import { covers, emptyVector, join, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { laterEpoch, noEpoch, isAbove } from '@atoll/core/consensus/epoch.js';
+import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
+import { covers, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { isAbove } from '@atoll/core/consensus/epoch.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import {
+  awaitedRegions,
+  joinSteps,
+  requiredEpoch,
+  requiredVector,
+  serves,
+  type JoinAction,
+  type JoinFact,
+  type JoinStage,
+  type JoinStep,
+} from '@atoll/core/lifecycle/join-state.js';
+import { removedByAll } from '@atoll/core/lifecycle/removals.js';
+import { storedLostEvents, type Succession } from '@atoll/core/lifecycle/shard-actors.js';
+import type { ShardReport } from '@atoll/core/lifecycle/shard-report.js';
+import { earlierActors, endEarlierStreams, learnFromReports } from '@atoll/core/lifecycle/successions.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import type { RemovedActors, Successions } from './successions.js';
+import type { KnownMemberships } from '../consensus/known-memberships.js';
+import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
-import { isLost, type Succession } from '../ports/event-log.js';
-import type { JoinResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
+import { signSuccession } from '../protocol/succession.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
-import type { KnownMemberships } from '../consensus/known-memberships.js';
-import type { LeaderTracker } from '../consensus/leader-tracker.js';
+import { noteJoinFact, settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
+import type { ActorChanges } from './actor-changes.js';
+import type { KafkaBacklog } from './kafka-backlog.js';
+import { isValidSuccession } from './successions.js';
 
 export interface JoiningParts {
   readonly workQueue: WorkQueue;
   readonly owners: ShardOwners;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
-  readonly successions: Successions;
+  readonly actorChanges: ActorChanges;
+  readonly kafkaBacklog: KafkaBacklog;
   readonly requests: PeerRequests;
   readonly memberships: KnownMemberships;
   readonly leaders: Pick<LeaderTracker, 'ackOf' | 'learnDecided'>;
   readonly peerTracker: Pick<PeerTracker, 'lastHeartbeatMillisAgo'>;
 }
 
-type Responses = ReadonlyMap<string, JoinResponse>;
+/** Where the shards of this process wait: the earliest step of any of them. */
+export interface JoinWait {
+  readonly stage: JoinStage;
+  readonly step: JoinStep;
+  /** The regions for which the shards at this step wait, sorted. Empty if they wait for this region itself. */
+  readonly regions: readonly string[];
+}
 
-/** Pause between two attempts. */
+/** One pass through the steps. */
+interface Round {
+  /** What the requests of the round claim. */
+  readonly claim: Succession;
+  /** The number of a membership that was decided before the requests, so that the responses include its record. */
+  readonly membership: number;
+  /** When the step `accept` ended (monotonic clock). */
+  respondedMillis: number;
+}
+
+/** Pause between two rounds. */
 const pauseMillis = 250;
 const requestMillisMax = 3_000;
 /** How long a region without a known database delays the first start of another one. */
 const silenceMillisMax = 10_000;
 /** After this time the other regions are asked again, because one of them may have lost what it had reported. */
 const roundMillisMax = 5_000;
-/** How old the data of a region may be when it begins to serve. */
-const ageMillisMax = 1_000;
 
+const postponed: JoinFact = { kind: 'postponed' };
 const noSubjects = (): readonly never[] => [];
 
-/** How far a shard is from joining. */
-interface Progress {
-  /** What the other regions stored when they last responded. */
-  required: VersionVector;
-  /** Regions that have not accepted it. */
-  waitsFor: readonly string[];
-  /** Another region has a new database since the last round, and may have forgotten its response. */
-  isOutdated: boolean;
-  /** Where the earlier databases of this region end. Empty until this one has all of their events. */
-  lastSeqs: readonly (readonly [Actor, number])[];
-}
+/** What each step waits for. The awaited regions follow after a colon. */
+const waitsUntil: Readonly<Record<JoinStep, string>> = {
+  accept: 'it is accepted by',
+  'read-kafka': 'it has read its Kafka cluster',
+  fetch: 'it has fetched the events of other regions',
+  'end-streams': 'it has saved where its earlier databases end',
+  promise: 'it has promised the epoch of the other regions',
+  report: 'the end of its earlier databases is stored by',
+  membership: 'it knows which regions may lead',
+  apply: 'it has applied the events of the other regions',
+  save: 'it has saved that it has joined',
+};
 
 /**
- * Lets a new database take part (PROTOCOL §9). It may be empty, or older than what its region had stored before.
- *
- *     all other regions accept it in place of earlier ones
- *        │  it stores what they had stored, and promises no epoch below theirs
- *     it votes in strong shards, and reports where the earlier databases end
- *        │  they have stored the report; it has applied what they had stored, and is at most a second behind
- *     it serves clients and creates events
- *
- * Each shard joins for itself, in the process that owns it. The region serves when all of them have joined.
+ * Lets a new database take part (PROTOCOL §9). `libs/core/lifecycle/join-state.ts` has the states and decides; this class does the
+ * steps. Each shard joins for itself, in the process that owns it. The region serves when all of them have joined.
  */
 export class Joining {
-  private readonly joining = new Map<ShardState, Progress>();
-  private readonly running = new Set<Promise<void>>();
+  /** The shards that join in this process, each with its loop. */
+  private readonly running = new Map<ShardState, Promise<void>>();
   private readonly startedMillis: number;
   private isStopping = false;
-  private hasJoined = false;
   private joinedHandler: () => void = () => undefined;
 
   constructor(
@@ -78,10 +103,6 @@ export class Joining {
     private readonly parts: JoiningParts,
   ) {
     this.startedMillis = context.clock.monotonicMillis();
-    parts.successions.onAsked((state) => {
-      const progress = this.joining.get(state);
-      if (progress) progress.isOutdated = true;
-    });
   }
 
   /** Calls the handler whenever a shard has joined. */
@@ -91,207 +112,200 @@ export class Joining {
 
   /** This process has taken a shard over. */
   acquired(state: ShardState): void {
-    if (state.actors.isJoined) return;
-    const waitsFor = this.context.peers.regions;
-    const progress = { required: emptyVector, waitsFor, isOutdated: false, lastSeqs: [] };
-    this.joining.set(state, progress);
-    const run = this.joinShard(state, progress).finally(() => {
-      this.joining.delete(state);
-      this.running.delete(run);
-    });
-    this.running.add(run);
+    if (serves(state.joinState)) return;
+    const run = this.joinShard(state).finally(() => this.running.delete(state));
+    this.running.set(state, run);
   }
 
   async stop(): Promise<void> {
     this.isStopping = true;
     this.context.progress.notify();
-    await Promise.all(this.running);
+    await Promise.all(this.running.values());
   }
 
   /** Why the region does not serve yet; `undefined` once all of its shards have joined. */
   get refusal(): OperatingError | undefined {
-    if (this.hasJoined) return undefined;
-    const { owners } = this.parts;
-    this.hasJoined = this.joining.size === 0 && owners.areAllJoined;
-    return this.hasJoined ? undefined : new OperatingError('unavailable', this.describe());
+    if (this.running.size === 0 && this.parts.owners.areAllJoined) return undefined;
+    return new OperatingError('unavailable', this.describe());
   }
 
-  private describe(): string {
-    const [lost] = [...this.joining.keys()].flatMap(storedLostEvents);
-    if (lost !== undefined)
-      return `This region cannot join: its database has ${lost}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
-    const waitsFor = new Set([...this.joining.values()].flatMap((progress) => progress.waitsFor));
-    const others =
-      waitsFor.size > 0 ? ` It waits until it is accepted by: ${[...waitsFor].sort().join()}.` : '';
-    const { missing } = this;
-    const lacks = missing > 0 ? `: it lacks ${missing} events` : '';
-    return `This region joins the others with a new database${lacks}.${others}`;
+  /** `undefined` if no shard of this process joins. Shards of other processes may still do. */
+  get wait(): JoinWait | undefined {
+    const order = ({ joinState }: ShardState): number => joinSteps.indexOf(joinState.step);
+    const shards = [...this.running.keys()].toSorted((a, b) => order(a) - order(b));
+    if (!shards[0]) return undefined;
+    const { stage, step } = shards[0].joinState;
+    const regions = shards
+      .filter(({ joinState }) => joinState.step === step)
+      .flatMap((state) => awaitedRegions(state.joinState, this.context.peers.regions, storedVector(state)));
+    return { stage, step, regions: [...new Set(regions)].sort() };
   }
 
   /** Number of events that the other regions have and this process lacks, in its own shards. */
   get missing(): number {
     let missing = 0;
-    for (const [state, { required }] of this.joining) {
+    for (const state of this.running.keys()) {
       const settled = settledVector(state);
-      for (const [actor, seq] of required) missing += Math.max(0, seq - seqOf(settled, actor));
+      for (const [actor, seq] of requiredVector(state.joinState))
+        missing += Math.max(0, seq - seqOf(settled, actor));
     }
     return missing;
+  }
+
+  private describe(): string {
+    const [lost] = [...this.running.keys()].flatMap((state) =>
+      storedLostEvents(state).map((dot) => formatDot(dot, state.shard)),
+    );
+    if (lost !== undefined)
+      return `This region cannot join: its database has ${lost}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
+    const { missing, wait } = this;
+    const joins = `This region joins the others with a new database${missing > 0 ? `: it lacks ${missing} events` : ''}.`;
+    if (!wait) return joins;
+    const regions = wait.regions.length > 0 ? `: ${wait.regions.join()}` : '';
+    return `${joins} At the step '${wait.step}', it waits until ${waitsUntil[wait.step]}${regions}.`;
   }
 
   private isCurrent(state: ShardState): boolean {
     return !this.isStopping && this.parts.workQueue.stateOf(state.shard) === state;
   }
 
-  private async joinShard(state: ShardState, progress: Progress): Promise<void> {
-    const { clock } = this.context;
+  private async joinShard(state: ShardState): Promise<void> {
+    const { clock, telemetry } = this.context;
     while (this.isCurrent(state)) {
       try {
-        if (await this.attempt(state, progress)) return;
+        await this.attempt(state);
       } catch (error) {
         if (!isTransient(error)) throw error;
       }
+      if (serves(state.joinState)) break;
       if (this.isCurrent(state)) await sleep(clock, pauseMillis);
     }
-  }
-
-  /** @returns whether the shard has joined */
-  private async attempt(state: ShardState, progress: Progress): Promise<boolean> {
-    const { clock, progress: changed, telemetry } = this.context;
-    const { antiEntropy, owners, successions } = this.parts;
-    progress.isOutdated = false;
-    const succession = successions.ownSuccession(state);
-    // Read before the requests: the membership of a promised epoch is decided, so the responses include its record.
-    const { membership } = state.strong.consensus.promised;
-    const responses = await this.askAll(state, succession, progress);
-    if (!responses || !successions.hasReadKafkaFor(state, succession)) return false;
-    const respondedMillis = clock.monotonicMillis();
-    for (const [region, { stored }] of responses) antiEntropy.fetchUpTo(region, state.shard, stored);
-    const until = (isMet: () => boolean): Promise<boolean> =>
-      changed.until(() => !this.isCurrent(state) || isMet(), respondedMillis + roundMillisMax);
-    const mayContinue = (): boolean => this.isCurrent(state) && !progress.isOutdated;
-    if (!(await until(() => covers(storedVector(state), progress.required))) || !mayContinue()) return false;
-    // The stored events may belong to further earlier databases, or be lost for the others.
-    const isComplete = successions.ownSuccession(state).signature === succession.signature;
-    if (!isComplete || storedLostEvents(state).length > 0) return false;
-    if (!(await successions.endEarlierStreams(state, succession, removedByAll(responses)))) return false;
-    progress.lastSeqs = [...state.actors.lastSeqs].filter(([actor]) => succession.replaces.includes(actor));
-    if (!(await this.permitVotes(state, responses)) || !isStoredByAll(progress.lastSeqs, responses))
-      return false;
-    if (await this.applyNextMembership(state, membership)) return false;
-    if (!(await until(() => covers(settledVector(state), progress.required))) || !mayContinue()) return false;
-    if (clock.monotonicMillis() - respondedMillis > ageMillisMax) return false;
-    await successions.joined(state);
+    if (!serves(state.joinState)) return;
     telemetry.log('info', 'a shard has joined with a new database', { shard: state.shard });
-    this.context.progress.notify();
     this.joinedHandler();
-    owners.refresh();
-    return true;
+    this.parts.owners.refresh();
   }
 
-  /** Asks all other regions to accept this database. @returns `undefined` until they have */
-  private async askAll(
+  /** Does the steps of one round, until the shard has joined or has to pause. */
+  private async attempt(state: ShardState): Promise<void> {
+    const { identity, progress } = this.context;
+    const { actor } = identity;
+    const round: Round = {
+      claim: signSuccession({ actor, replaces: earlierActors(state, actor) }, this.context),
+      membership: state.strong.consensus.promised.membership,
+      respondedMillis: -Infinity,
+    };
+    let action = noteJoinFact(state, { kind: 'round-began' });
+    while (action !== 'pause' && action !== 'none' && this.isCurrent(state)) {
+      const { stage } = state.joinState;
+      action = noteJoinFact(state, await this.doStep(action, state, round));
+      if (state.joinState.stage !== stage) progress.notify();
+    }
+  }
+
+  private async doStep(
+    step: Exclude<JoinAction, 'pause' | 'none'>,
     state: ShardState,
-    succession: Succession,
-    progress: Progress,
-  ): Promise<Responses | undefined> {
-    const { peerTracker, requests, successions } = this.parts;
-    const request = { kind: 'join', shard: state.shard, succession, lastSeqs: progress.lastSeqs } as const;
-    const expected = { kind: 'joined', millisMax: requestMillisMax } as const;
-    const responses = new Map<string, JoinResponse>();
-    await requests.all(request, expected, (from, response) => {
-      if (regionOf(response.actor) === from) responses.set(from, response);
+    round: Round,
+  ): Promise<JoinFact> {
+    const { actorChanges, antiEntropy, kafkaBacklog } = this.parts;
+    const { claim } = round;
+    const { reports } = state.joinState;
+    switch (step) {
+      case 'accept':
+        return this.askAll(state, round);
+      case 'read-kafka':
+        return { kind: 'kafka-checked', isRead: kafkaBacklog.isReadForSuccession(state, claim) };
+      case 'fetch':
+        for (const [region, { stored }] of reports) antiEntropy.fetchUpTo(region, state.shard, stored);
+        await this.untilCovered(state, storedVector, round);
+        return { kind: 'fetched', claim, shard: state, stored: storedVector(state) };
+      case 'end-streams': {
+        const removed = removedByAll(reports);
+        const ended = [...claim.replaces, ...[...removed.values()].flat()];
+        const isSaved = await actorChanges.save(
+          state,
+          (shard) => endEarlierStreams(shard, claim, removed),
+          ended,
+        );
+        return isSaved ? { kind: 'streams-ended', claim, actors: state.actors } : postponed;
+      }
+      case 'promise':
+        return this.promiseEpoch(state);
+      case 'membership':
+        return this.applyNextMembership(state, round.membership);
+      case 'apply': {
+        await this.untilCovered(state, settledVector, round);
+        const ageMillis = this.context.clock.monotonicMillis() - round.respondedMillis;
+        return { kind: 'applied', settled: settledVector(state), ageMillis };
+      }
+      case 'save':
+        await actorChanges.save(state, ({ actors }) => ({ ...actors, isJoined: true }));
+        return { kind: 'saved' };
+    }
+  }
+
+  /** Asks all other regions to accept this database, and saves what their responses say about other databases. */
+  private async askAll(state: ShardState, round: Round): Promise<JoinFact> {
+    const { clock, peers } = this.context;
+    const { actorChanges, kafkaBacklog, peerTracker, requests } = this.parts;
+    const { claim } = round;
+    const { shard, joinState } = state;
+    const request = { kind: 'join', shard, succession: claim, lastSeqs: joinState.ends } as const;
+    const reports = new Map<string, ShardReport>();
+    await requests.all(request, { kind: 'joined', millisMax: requestMillisMax }, (from, response) => {
+      const successions = response.successions.filter((one) => isValidSuccession(one, this.context));
+      if (regionOf(response.actor) === from) reports.set(from, { ...response, successions });
       return false;
     });
-    await successions.learn(state, [...responses.values()], removedByAll(responses));
-    // An earlier database of a region may still run.
-    for (const [from, { actor }] of responses)
-      if (state.actors.successions.get(from)?.replaces.includes(actor) === true) responses.delete(from);
-    // Also before they accept it, for the number of missing events.
-    progress.required = [...responses.values()].reduce<VersionVector>(
-      (required, { stored }) => join(required, stored),
-      emptyVector,
-    );
-    const removed = removedByAll(responses);
-    const isNeeded = (other: string): boolean =>
-      succession.replaces.length > 0 ||
-      !this.isSilent() ||
-      peerTracker.lastHeartbeatMillisAgo(other) !== null ||
-      isKnown(other, state, responses);
-    const needed = this.context.peers.regions.filter((other) => !removed.has(other) && isNeeded(other));
-    if (needed.every((other) => responses.has(other) || successions.isRemoving(state, other))) {
-      state.mayReceive = true;
-      this.context.progress.notify();
+    await actorChanges.save(state, (stored) => learnFromReports(stored, claim.actor, reports));
+    round.respondedMillis = clock.monotonicMillis();
+    const hasWaited = round.respondedMillis - this.startedMillis >= silenceMillisMax;
+    const others = peers.regions.map((region) => ({
+      region,
+      isSilent: hasWaited && peerTracker.lastHeartbeatMillisAgo(region) === null,
+      isRemoving: state.actors.removed.has(region) || kafkaBacklog.isReadingForRemoval(state, region),
+    }));
+    return { kind: 'responded', claim, shard: state, reports, others };
+  }
+
+  /** Waits until a vector of the shard covers what the other regions had stored, or the round is over. */
+  private async untilCovered(
+    state: ShardState,
+    vectorOf: (state: ShardState) => VersionVector,
+    { respondedMillis }: Round,
+  ): Promise<void> {
+    const required = requiredVector(state.joinState);
+    const isDone = (): boolean => !this.isCurrent(state) || covers(vectorOf(state), required);
+    await this.context.progress.until(isDone, respondedMillis + roundMillisMax);
+  }
+
+  private async promiseEpoch(state: ShardState): Promise<JoinFact> {
+    const { memberships, workQueue } = this.parts;
+    const epoch = requiredEpoch(state.joinState);
+    if (isAbove(epoch, state.strong.consensus.promised)) {
+      if (!(await memberships.observeWhenStored(state, epoch))) return postponed;
+      await workQueue.task(state.shard, (batch) => batch.strong.promise(epoch), noSubjects);
     }
-    progress.waitsFor = needed.filter((other) => responses.get(other)?.isAccepted !== true);
-    return progress.waitsFor.length === 0 ? responses : undefined;
+    return { kind: 'promised' };
   }
 
   /**
    * Usually a leader reports what is decided. If all regions that may lead have new databases, there is none, and they cannot
-   * campaign before they know the membership of the epoch that they have promised.
+   * campaign before they know the membership of the epoch that they have promised. So each round applies one record.
    *
    * @param decided number of a membership that was decided before the other regions responded
-   * @returns whether a record was found
    */
-  private async applyNextMembership(state: ShardState, decided: number): Promise<boolean> {
+  private async applyNextMembership(state: ShardState, decided: number): Promise<JoinFact> {
     const { leaders, memberships } = this.parts;
-    if (state.shard !== memberships.systemShard || decided <= memberships.latest.number) return false;
+    const known: JoinFact = { kind: 'membership-known' };
+    if (state.shard !== memberships.systemShard || decided <= memberships.latest.number) return known;
     // The region stores what all others stored, so its log has every event that was decided then.
     const record = await memberships.nextRecord(state, leaders.ackOf(state).position);
     // Afterwards, because a record may have been applied meanwhile.
     await memberships.refresh();
-    if (!record || decided <= memberships.latest.number) return false;
+    if (!record || decided <= memberships.latest.number) return known;
     leaders.learnDecided(state, record);
-    return true;
+    return postponed;
   }
-
-  /** Regions that have not responded by now may never have been started. */
-  private isSilent(): boolean {
-    return this.context.clock.monotonicMillis() - this.startedMillis >= silenceMillisMax;
-  }
-
-  /**
-   * Lets the region vote. Its database may have forgotten votes, so it first promises the highest epoch that any other region has
-   * promised: every candidate promises its own epoch before it asks for votes (PROTOCOL §8).
-   */
-  private async permitVotes(state: ShardState, responses: Responses): Promise<boolean> {
-    if (state.mayVote) return true;
-    const { memberships, workQueue } = this.parts;
-    const promised = [...responses.values()].reduce(
-      (latest, one) => laterEpoch(latest, one.promised),
-      noEpoch,
-    );
-    if (isAbove(promised, state.strong.consensus.promised)) {
-      if (!(await memberships.observeWhenStored(state, promised))) return false;
-      await workQueue.task(state.shard, (batch) => batch.strong.promise(promised), noSubjects);
-    }
-    state.mayVote = true;
-    return true;
-  }
-}
-
-/** The regions that an operator has removed, according to all others. */
-function removedByAll(responses: Responses): RemovedActors {
-  const all = [...responses.values()].map(({ removed }) => new Map(removed));
-  const regions = [...(all[0]?.keys() ?? [])].filter((region) => all.every((one) => one.has(region)));
-  return new Map(regions.map((region) => [region, all.flatMap((one) => one.get(region) ?? [])]));
-}
-
-function isStoredByAll(lastSeqs: Progress['lastSeqs'], responses: Responses): boolean {
-  return [...responses.values()].every((response) => {
-    const stored = new Map(response.lastSeqs);
-    return lastSeqs.every(([actor, last]) => stored.get(actor) === last);
-  });
-}
-
-/** The last events of the streams of which this database has more than the other regions take. */
-function storedLostEvents({ shard, cursors, actors }: ShardState): readonly string[] {
-  const heads = [...cursors].map(([actor, { stored }]) => ({ actor, seq: stored }));
-  return heads.filter((dot) => isLost(actors.lastSeqs, dot)).map((dot) => formatDot(dot, shard));
-}
-
-/** Whether any region has events of it. */
-function isKnown(region: string, state: ShardState, responses: Responses): boolean {
-  const vectors = [storedVector(state), ...[...responses.values()].map(({ stored }) => stored)];
-  return vectors.some((vector) => [...vector.keys()].some((actor) => regionOf(actor) === region));
 }

@@ -2,7 +2,6 @@ import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import type { Successions } from './successions.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
 import type { RemovalReport } from '../ports/service.js';
@@ -13,11 +12,12 @@ import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 import type { ConsensusRpc } from '../consensus/consensus-rpc.js';
+import type { ShardRemovals } from './shard-removals.js';
 
 export interface RemovalsParts {
   readonly workQueue: WorkQueue;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
-  readonly successions: Pick<Successions, 'completeRemoval'>;
+  readonly shardRemovals: Pick<ShardRemovals, 'completeRemoval'>;
   readonly requests: PeerRequests;
   readonly peerTracker: Pick<PeerTracker, 'actorOf' | 'isAlive' | 'silentMillis'>;
   readonly consensusRpc: Pick<ConsensusRpc, 'sendToOwner'>;
@@ -126,7 +126,7 @@ export class Removals {
 
   private async complete(state: ShardState, region: string): Promise<void> {
     const { peers } = this.context;
-    const { antiEntropy, requests, successions } = this.parts;
+    const { antiEntropy, requests, shardRemovals } = this.parts;
     const { shard, actors } = state;
     const others = peers.regions.filter((other) => !actors.removed.has(other));
     const stored: VersionVector[] = [];
@@ -140,6 +140,6 @@ export class Removals {
       antiEntropy.fetchUpTo(other, shard, ofRemoved);
     }
     if (stored.every((vector) => covers(storedVector(state), vector)))
-      await successions.completeRemoval(state, region);
+      await shardRemovals.completeRemoval(state, region);
   }
 }

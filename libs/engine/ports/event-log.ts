@@ -1,9 +1,10 @@
-import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
+import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
@@ -12,61 +13,6 @@ export interface RegionIdentity {
   readonly actor: Actor;
   /** Number of shards; the same in every region. */
   readonly shards: number;
-}
-
-/** A database that its region uses in place of earlier ones (PROTOCOL §9). */
-export interface Succession {
-  readonly actor: Actor;
-  /** The earlier actors of the region. */
-  readonly replaces: readonly Actor[];
-  /** Signature of the region over both, as base64url. */
-  readonly signature: string;
-}
-
-/** A region that an operator has removed: it will not return with the data that it had (PROTOCOL §9). */
-export interface Removal {
-  /** Its databases. */
-  readonly actors: readonly Actor[];
-  /** Whether this region has everything that is left of their events. From then on, nothing waits for the region. */
-  readonly isComplete: boolean;
-}
-
-/** Which databases take part in a shard. */
-export interface ShardActors {
-  /** False while this region's database may lack something that it had stored before, or that every other region has. */
-  readonly isJoined: boolean;
-  /** By region: the databases that this region has accepted in place of earlier ones, and its own. */
-  readonly successions: ReadonlyMap<string, Succession>;
-  /** By region. */
-  readonly removed: ReadonlyMap<string, Removal>;
-  /**
-   * By replaced or removed actor: the number of the last event that any region has. Absent until that is certain. What the actor
-   * wrote after that is lost.
-   */
-  readonly lastSeqs: ReadonlyMap<Actor, number>;
-}
-
-/** A shard in which no region has ever replaced its database. */
-export const firstActors: ShardActors = {
-  isJoined: true,
-  successions: new Map(),
-  removed: new Map(),
-  lastSeqs: new Map(),
-};
-
-/** Whether no region has the event, and none will take it. */
-export function isLost(lastSeqs: ShardActors['lastSeqs'], { actor, seq }: Dot): boolean {
-  return seq > (lastSeqs.get(actor) ?? Infinity);
-}
-
-/** Whether a database does not count any more. Its events are taken only from what other regions store. */
-export function isReplaced({ successions, removed }: ShardActors, actor: Actor | undefined): boolean {
-  if (actor === undefined) return false;
-  const region = regionOf(actor);
-  return (
-    successions.get(region)?.replaces.includes(actor) === true ||
-    removed.get(region)?.actors.includes(actor) === true
-  );
 }
 
 /**

@@ -1,5 +1,5 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
-import type { Succession } from '../ports/event-log.js';
+import type { Succession } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SignedRenewals } from '../ports/peers.js';
 import type { Hashing, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseResponse } from './messages.js';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Level } from '@atoll/core/sessions/level.js';
-import { firstActors } from '../ports/event-log.js';
+import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { WorkQueue } from '@atoll/engine/executor/work-queue.js';
 import { createShardState } from '@atoll/engine/shard/shard-state.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';

@@ -1,3 +1,4 @@
+import { serves } from '@atoll/core/lifecycle/join-state.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import { sleep } from '../ports/clock.js';
 import type { IncomingRecord, Subscription } from '../ports/transport.js';
@@ -50,8 +51,8 @@ export class Consumer {
   }
 
   /** This process has taken a shard over. */
-  acquired({ shard, actors }: ShardState): void {
-    if (!this.isStarted || actors.isJoined || !this.isReplacing) return;
+  acquired({ shard, joinState }: ShardState): void {
+    if (!this.isStarted || serves(joinState) || !this.isReplacing) return;
     this.skipped.add(shard);
     this.repeatIfSkipped();
   }

@@ -1,6 +1,7 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { StabilityTracker } from '@atoll/core/sessions/stability.js';
+import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/peers.js';
 import { appliedVector, type ShardState } from '../shard/shard-state.js';
@@ -109,9 +110,7 @@ export class PeerTracker {
   stable(shard: number): VersionVector {
     const state = this.parts.workQueue.stateOf(shard);
     if (!state) return emptyVector;
-    const { isJoined, removed } = state.actors;
-    // While it joins, this region does not know whether the removed one has returned.
-    const isCounted = (region: string): boolean => !isJoined || removed.get(region)?.isComplete !== true;
+    const isCounted = (region: string): boolean => countsForStability(state.actors, region);
     return this.stabilityOf(shard).stable(appliedVector(state), isCounted);
   }
 

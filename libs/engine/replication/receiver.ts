@@ -5,9 +5,10 @@ import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
 import type { StoredCursor } from '@atoll/core/events/sequence.js';
 import { belongsToShard } from '@atoll/core/consensus/records.js';
+import { isLost, isReplaced, takesFromKafka, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import { receives, serves } from '@atoll/core/lifecycle/join-state.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
-import { isLost, isReplaced, type ShardActors } from '../ports/event-log.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { IncomingRecord } from '../ports/transport.js';
 import type { OriginProofs } from './origin-proofs.js';
@@ -31,7 +32,7 @@ export interface ComparedPolicies {
   isCompared(actor: Actor): boolean;
 }
 
-const mayReceivePollMillis = 100;
+const askingPollMillis = 100;
 
 /** Receives the events of other regions, from Kafka or fetched from a region that stores them. */
 export class Receiver {
@@ -75,18 +76,17 @@ export class Receiver {
       const state = workQueue.stateOf(record.shard);
       // The process that owns the shard receives the record, too.
       if (!state) continue;
-      while (!state.mayReceive && workQueue.stateOf(record.shard) === state) {
+      while (!receives(state.joinState) && workQueue.stateOf(record.shard) === state) {
         if (!workQueue.isReceiving) return;
-        await this.context.progress.next(mayReceivePollMillis);
+        await this.context.progress.next(askingPollMillis);
       }
-      const isOwn = record.origin === identity.region;
       // Only a database that has not joined may lack what this region had published.
-      if (isOwn && state.actors.isJoined) continue;
+      if (record.origin === identity.region && serves(state.joinState)) continue;
       const events = this.authenticate(record);
       if (events.length > 0) this.deliveredAt.set(record.origin, clock.monotonicMillis());
       for (const event of events) {
-        if (!isOwn && this.isReplaced(record.shard, event.event.dot.actor)) continue;
-        if (this.isLost(record.shard, event.event.dot)) continue;
+        const actors = this.actors.get(record.shard);
+        if (actors && !takesFromKafka(actors, identity.region, event.event.dot)) continue;
         if (this.isRedelivered(event)) telemetry.count('events_redelivered_total');
         else this.queueInOrder(event);
       }

@@ -2,7 +2,7 @@ import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { type VersionVector, covers, seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { undecidedReason, type Fence, type ShardActors, type ShardImage } from '../ports/event-log.js';
+import { undecidedReason, type Fence, type ShardImage } from '../ports/event-log.js';
 import type { StoppedStream } from '../ports/service.js';
 import { StrongShard } from './strong-shard.js';
 import { noKnownMutations, type KnownMutations } from './known-mutations.js';
@@ -11,6 +11,14 @@ import type { UnappliedSeqs } from './unapplied-seqs.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { modeOf } from '@atoll/core/consensus/type-moves.js';
+import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import {
+  advanceJoin,
+  initialJoinState,
+  type JoinAction,
+  type JoinFact,
+  type JoinState,
+} from '@atoll/core/lifecycle/join-state.js';
 
 /** How far a region has received the event stream of one actor. */
 export interface Cursor {
@@ -43,10 +51,8 @@ export interface ShardState {
   /** The fields that events of this owner have described. A type that changes is another object, so it is described again. */
   readonly described: WeakMap<EntityType, ReadonlySet<string>>;
   actors: ShardActors;
-  /** False while the database may have forgotten votes, or events that this region had confirmed (PROTOCOL §9). */
-  mayVote: boolean;
-  /** False until a new database knows which databases of the other regions were replaced. Their late records do not count. */
-  mayReceive: boolean;
+  /** Whether the shard receives, votes and serves follows from it (PROTOCOL §9). Only `noteJoinFact` changes it. */
+  joinState: JoinState;
 }
 
 export interface ShardStateOptions {
@@ -93,9 +99,15 @@ export function createShardState(
     mutations,
     described: new WeakMap(),
     actors: image.actors,
-    mayVote: image.actors.isJoined,
-    mayReceive: image.actors.isJoined,
+    joinState: initialJoinState(image.actors),
   };
+}
+
+/** Advances the join state of the shard. @returns what to do next */
+export function noteJoinFact(shard: ShardState, fact: JoinFact): JoinAction {
+  const { state, action } = advanceJoin(shard.joinState, fact);
+  shard.joinState = state;
+  return action;
 }
 
 export function storedVector(shard: ShardState): VersionVector {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { firstActors, type EventLog } from '@atoll/engine/ports/event-log.js';
+import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import { longLeaseMillis, owned, part, processA, processB } from './fixtures.js';
 
 type Opened = () => { readonly log: EventLog; readonly other: EventLog };

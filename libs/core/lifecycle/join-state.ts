@@ -1,0 +1,287 @@
+import { regionOf, type Actor } from '../clocks/dot.js';
+import { covers, emptyVector, join, type VersionVector } from '../clocks/version-vector.js';
+import { laterEpoch, noEpoch, type Epoch } from '../consensus/epoch.js';
+import { assert } from '../encoding/assert.js';
+import { removedByAll } from './removals.js';
+import { storedLostEvents, type ShardActors, type StoredShard, type StreamEnds } from './shard-actors.js';
+import { reportedEnd, type ShardReport, type ShardReports } from './shard-report.js';
+import { earlierActors } from './successions.js';
+
+/*
+ * How a shard of a new database joins the other regions (PROTOCOL §9). The database may be empty, or older than what its region had
+ * stored before.
+ *
+ *     stage       step          the step is done when
+ *
+ *     asking      accept        every other region has responded,
+ *        ▼
+ *     receiving                 and has accepted the database in place of the earlier ones
+ *        │        read-kafka    the shard stores what the region's own Kafka cluster had
+ *        │        fetch         it stores what the other regions had stored
+ *        │        end-streams   it has saved where the earlier databases end
+ *        │        promise       it has promised the highest epoch that another region had promised
+ *        ▼
+ *     voting      report        every other region has stored where the earlier databases end
+ *        │        membership    the shard knows the membership of the promised epoch
+ *        │        apply         it has applied what the others had stored, at most a second after their responses
+ *        │        save          it has saved that it has joined
+ *        ▼
+ *     joined
+ *
+ * A round goes through the steps from the top. If a step cannot be done, the round ends, and the next one begins after a pause. The
+ * stage never goes back. Only `joined` is stored: a process that takes over any other shard begins with `asking`.
+ */
+
+export type JoinStage = 'asking' | 'receiving' | 'voting' | 'joined';
+
+export const joinSteps = [
+  'accept',
+  'read-kafka',
+  'fetch',
+  'end-streams',
+  'promise',
+  'report',
+  'membership',
+  'apply',
+  'save',
+] as const;
+
+export type JoinStep = (typeof joinSteps)[number];
+
+export interface JoinState {
+  readonly stage: JoinStage;
+  /** The step that runs, or at which the last round has ended. */
+  readonly step: JoinStep;
+  /** The latest responses of the other regions. */
+  readonly reports: ShardReports;
+  /** Regions that need not accept the database: they were removed, or may never have been started. */
+  readonly excused: readonly string[];
+  /** Another region has a new database since the round began, and may have forgotten its response. */
+  readonly isOutdated: boolean;
+  /** Where the earlier databases of this region end. Empty until the step `end-streams` was done. */
+  readonly ends: StreamEnds;
+}
+
+/** What this process knows of another region, apart from its report. */
+export interface OtherRegion {
+  readonly region: string;
+  /** It has sent no heartbeat, although this process has waited long enough. */
+  readonly isSilent: boolean;
+  /** An operator has removed it in this shard, or has begun to. */
+  readonly isRemoving: boolean;
+}
+
+/** The database that joins, and the earlier ones that it names in the requests of the round. */
+interface Claim {
+  readonly actor: Actor;
+  /** Sorted. */
+  readonly replaces: readonly Actor[];
+}
+
+export type JoinFact =
+  | { readonly kind: 'round-began' }
+  /** A database of another region has asked, and the shard has not accepted it before. This can happen at any step. */
+  | { readonly kind: 'new-database-asked' }
+  /** `shard` has learned from the reports already. */
+  | {
+      readonly kind: 'responded';
+      readonly claim: Claim;
+      readonly shard: StoredShard;
+      readonly reports: ShardReports;
+      readonly others: readonly OtherRegion[];
+    }
+  | { readonly kind: 'kafka-checked'; readonly isRead: boolean }
+  /** The shard has the events of the reports, or the time for that is over. */
+  | {
+      readonly kind: 'fetched';
+      readonly claim: Claim;
+      readonly shard: StoredShard;
+      readonly stored: VersionVector;
+    }
+  | { readonly kind: 'streams-ended'; readonly claim: Claim; readonly actors: ShardActors }
+  | { readonly kind: 'promised' }
+  | { readonly kind: 'membership-known' }
+  /** `ageMillis`: the time since the responses. */
+  | { readonly kind: 'applied'; readonly settled: VersionVector; readonly ageMillis: number }
+  | { readonly kind: 'saved' }
+  /** The step cannot be done now. */
+  | { readonly kind: 'postponed' };
+
+/** A step to do next; `pause` before the next round; or `none`. The requests of `accept` also do the step `report`. */
+export type JoinAction = Exclude<JoinStep, 'report'> | 'pause' | 'none';
+
+export interface JoinTransition {
+  readonly state: JoinState;
+  readonly action: JoinAction;
+}
+
+/** How old the data of a region may be when it begins to serve. */
+const ageMillisMax = 1_000;
+
+/** The state of a shard that a process has just taken over. */
+export function initialJoinState({ isJoined }: ShardActors): JoinState {
+  const stage = isJoined ? 'joined' : 'asking';
+  return { stage, step: 'accept', reports: new Map(), excused: [], isOutdated: false, ends: [] };
+}
+
+/** Whether the shard reads Kafka. Before, it does not know which databases were replaced, and their late records do not count. */
+export function receives({ stage }: JoinState): boolean {
+  return stage !== 'asking';
+}
+
+/** Whether the shard promises, acknowledges and confirms. Before, it may have forgotten votes, or events that it had confirmed. */
+export function votes({ stage }: JoinState): boolean {
+  return stage === 'voting' || stage === 'joined';
+}
+
+/** Whether the shard creates events, may lead, and reports what it has applied. */
+export function serves({ stage }: JoinState): boolean {
+  return stage === 'joined';
+}
+
+/** The next state of a shard, and what its process has to do. */
+export function advanceJoin(state: JoinState, fact: JoinFact): JoinTransition {
+  if (serves(state)) return { state, action: 'none' };
+  switch (fact.kind) {
+    case 'round-began':
+      // The step stays until the responses arrive, because the status shows it.
+      return { state: { ...state, isOutdated: false }, action: 'accept' };
+    case 'new-database-asked':
+      return { state: { ...state, isOutdated: true }, action: 'none' };
+    case 'responded':
+      return afterResponses(state, fact);
+    case 'kafka-checked':
+      assertStep(state, 'read-kafka');
+      return fact.isRead ? proceed(state, 'fetch') : pause(state);
+    case 'fetched':
+      assertStep(state, 'fetch');
+      return mayEndStreams(state, fact) ? proceed(state, 'end-streams') : pause(state);
+    case 'streams-ended': {
+      assertStep(state, 'end-streams');
+      const ends = [...fact.actors.lastSeqs].filter(([actor]) => fact.claim.replaces.includes(actor));
+      return votes(state) ? afterPromise({ ...state, ends }) : proceed({ ...state, ends }, 'promise');
+    }
+    case 'promised':
+      assertStep(state, 'promise');
+      return afterPromise({ ...state, stage: 'voting' });
+    case 'membership-known':
+      assertStep(state, 'membership');
+      return proceed(state, 'apply');
+    case 'applied': {
+      assertStep(state, 'apply');
+      const isCurrent = !state.isOutdated && fact.ageMillis <= ageMillisMax;
+      return isCurrent && covers(fact.settled, requiredVector(state)) ? proceed(state, 'save') : pause(state);
+    }
+    case 'saved':
+      assertStep(state, 'save');
+      return { state: { ...state, stage: 'joined', reports: new Map() }, action: 'none' };
+    case 'postponed':
+      return pause(state);
+  }
+}
+
+/** The events that the other regions stored when they last responded. */
+export function requiredVector({ reports }: JoinState): VersionVector {
+  return [...reports.values()].reduce((required, { stored }) => join(required, stored), emptyVector);
+}
+
+/**
+ * The epoch of the step `promise`. The database may have forgotten votes, but none above this epoch: every candidate promises its
+ * own epoch before it asks for votes (PROTOCOL §8).
+ */
+export function requiredEpoch({ reports }: JoinState): Epoch {
+  return [...reports.values()].reduce((latest, { promised }) => laterEpoch(latest, promised), noEpoch);
+}
+
+/**
+ * The regions for which the step waits. Empty if it waits for this region itself.
+ *
+ * @param others all other regions
+ * @param stored the events that the shard stores now
+ */
+export function awaitedRegions(
+  state: JoinState,
+  others: readonly string[],
+  stored: VersionVector,
+): readonly string[] {
+  switch (state.step) {
+    case 'accept':
+      return notAcceptedBy(state, others);
+    case 'fetch':
+      return regionsWhere(state, (report) => !covers(stored, report.stored));
+    case 'report':
+      return notReportedTo(state);
+    default:
+      return [];
+  }
+}
+
+type Fact<Kind> = Extract<JoinFact, { readonly kind: Kind }>;
+
+function afterResponses(before: JoinState, fact: Fact<'responded'>): JoinTransition {
+  const { claim, shard, others } = fact;
+  // An earlier database of a region may still run.
+  const reports = new Map(
+    [...fact.reports].filter(
+      ([region, { actor }]) => shard.actors.successions.get(region)?.replaces.includes(actor) !== true,
+    ),
+  );
+  const removed = removedByAll(reports);
+  const isExcused = ({ region, isSilent }: OtherRegion): boolean =>
+    removed.has(region) || (claim.replaces.length === 0 && isSilent && !hasEvents(region, shard, reports));
+  const excused = others.filter(isExcused).map(({ region }) => region);
+  const haveAllResponded = others.every(
+    ({ region, isRemoving }) => reports.has(region) || excused.includes(region) || isRemoving,
+  );
+  const stage = before.stage === 'asking' && haveAllResponded ? 'receiving' : before.stage;
+  const state: JoinState = { ...before, stage, step: 'accept', reports, excused };
+  const regions = others.map(({ region }) => region);
+  return notAcceptedBy(state, regions).length === 0 ? proceed(state, 'read-kafka') : pause(state);
+}
+
+/** Whether this database or another region has events of the region. */
+function hasEvents(region: string, { cursors }: StoredShard, reports: ShardReports): boolean {
+  const here = [...cursors].filter(([, { stored }]) => stored > 0).map(([actor]) => actor);
+  const elsewhere = [...reports.values()].flatMap(({ stored }) => [...stored.keys()]);
+  return [...here, ...elsewhere].some((actor) => regionOf(actor) === region);
+}
+
+function mayEndStreams(state: JoinState, { claim, shard, stored }: Fact<'fetched'>): boolean {
+  if (state.isOutdated || !covers(stored, requiredVector(state))) return false;
+  // The fetched events may belong to further earlier databases, which the other regions have to accept first.
+  const namesAll = earlierActors(shard, claim.actor).join(' ') === claim.replaces.join(' ');
+  return namesAll && storedLostEvents(shard).length === 0;
+}
+
+/** The requests of the next round report the ends. */
+function afterPromise(state: JoinState): JoinTransition {
+  return notReportedTo(state).length === 0
+    ? proceed(state, 'membership')
+    : pause({ ...state, step: 'report' });
+}
+
+function notAcceptedBy({ reports, excused }: JoinState, others: readonly string[]): readonly string[] {
+  return others.filter((region) => !excused.includes(region) && reports.get(region)?.isAccepted !== true);
+}
+
+function notReportedTo(state: JoinState): readonly string[] {
+  const lacksEnd = (report: ShardReport): boolean =>
+    state.ends.some(([actor, last]) => reportedEnd(report, actor) !== last);
+  return regionsWhere(state, lacksEnd);
+}
+
+function regionsWhere({ reports }: JoinState, isMet: (report: ShardReport) => boolean): readonly string[] {
+  return [...reports].filter(([, report]) => isMet(report)).map(([region]) => region);
+}
+
+function proceed(state: JoinState, step: Exclude<JoinStep, 'report'>): JoinTransition {
+  return { state: { ...state, step }, action: step };
+}
+
+function pause(state: JoinState): JoinTransition {
+  return { state, action: 'pause' };
+}
+
+function assertStep(state: JoinState, step: JoinStep): void {
+  assert(state.step === step, 'a shard that joins does the steps of a round in their order');
+}

@@ -1,0 +1,55 @@
+import type { Actor } from '../clocks/dot.js';
+import { actorsOf, endStreams, type ShardActors, type StoredShard } from './shard-actors.js';
+import type { ShardReports } from './shard-report.js';
+
+/*
+ * What the removal of a region changes in a shard (PROTOCOL §9).
+ *
+ *     beginRemoval      the region's events are taken only from what the other regions store
+ *     completeRemoval   its streams end, and nothing waits for it any more
+ */
+
+/** By region that an operator has removed: its databases. */
+export type RemovedActors = ReadonlyMap<string, readonly Actor[]>;
+
+/** @param ended all known databases of the region */
+export function beginRemoval(actors: ShardActors, region: string, ended: readonly Actor[]): ShardActors {
+  return { ...actors, removed: new Map(actors.removed).set(region, { actors: ended, isComplete: false }) };
+}
+
+/** The shard stores all that the remaining regions store of the removed one. No effect if the region has returned meanwhile. */
+export function completeRemoval(shard: StoredShard, region: string): ShardActors {
+  const { removed } = shard.actors;
+  const removal = removed.get(region);
+  if (!removal) return shard.actors;
+  // The other regions may have had events of further databases.
+  const ended = [...new Set([...removal.actors, ...actorsOf(shard, region)])];
+  return {
+    ...endStreams(shard, ended),
+    removed: new Map(removed).set(region, { actors: ended, isComplete: true }),
+  };
+}
+
+/** The regions that are removed according to every report. */
+export function removedByAll(reports: ShardReports): RemovedActors {
+  const all = [...reports.values()].map(({ removed }) => new Map(removed));
+  const regions = [...(all[0]?.keys() ?? [])].filter((region) => all.every((one) => one.has(region)));
+  return new Map(regions.map((region) => [region, all.flatMap((one) => one.get(region) ?? [])]));
+}
+
+/** The removals of a new database: those of the other regions. It drops its own, because the region may have returned since. */
+export function adoptRemovals(shard: StoredShard, removed: RemovedActors): ShardActors['removed'] {
+  return new Map(
+    [...removed].map(([region, named]) => {
+      const known = shard.actors.removed.get(region);
+      const actors = [...new Set([...actorsOf(shard, region), ...named])];
+      return [region, known?.actors.length === actors.length ? known : { actors, isComplete: false }];
+    }),
+  );
+}
+
+/** Whether an event becomes stable only when this region has applied it. */
+export function countsForStability({ isJoined, removed }: ShardActors, region: string): boolean {
+  // A database that joins does not know yet whether the removed region has returned.
+  return !isJoined || removed.get(region)?.isComplete !== true;
+}

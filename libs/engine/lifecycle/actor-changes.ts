@@ -1,0 +1,55 @@
+import type { Actor } from '@atoll/core/clocks/dot.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { ShardActors, StoredShard } from '@atoll/core/lifecycle/shard-actors.js';
+import type { DependencyWatch } from '../anti-entropy/dependency-watch.js';
+import type { Receiver } from '../replication/receiver.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { ShardState } from '../shard/shard-state.js';
+
+export interface ActorChangesParts {
+  readonly receiver: Pick<Receiver, 'actorsChanged' | 'hasQueued'>;
+  readonly dependencies: Pick<DependencyWatch, 'streamsEnded'>;
+}
+
+/** A rule of `libs/core/lifecycle`. It returns `shard.actors` itself if nothing changes. */
+type Change = (shard: StoredShard) => ShardActors;
+
+/** Saves which databases take part in a shard (PROTOCOL §9). Each shard saves one change at a time. */
+export class ActorChanges {
+  private readonly latest = new WeakMap<ShardState, Promise<unknown>>();
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: ActorChangesParts,
+  ) {}
+
+  /**
+   * Applies a change after all earlier ones are saved.
+   *
+   * @param ended the change is only correct if no more events of these actors are stored
+   * @returns false while events of `ended` are queued: nothing was changed
+   * @throws OperatingError owner_moved, LogUnavailable
+   */
+  save(state: ShardState, change: Change, ended: readonly Actor[] = []): Promise<boolean> {
+    const save = (): Promise<boolean> => this.saveNow(state, change, ended);
+    const saving = (this.latest.get(state) ?? Promise.resolve()).then(save, save);
+    this.latest.set(state, saving);
+    return saving;
+  }
+
+  private async saveNow(state: ShardState, change: Change, ended: readonly Actor[]): Promise<boolean> {
+    const { dependencies, receiver } = this.parts;
+    const before = state.actors;
+    const actors = change(state);
+    if (actors === before) return true;
+    // Before the check, so that a stream that goes on is not queued for ever.
+    if (ended.length > 0) receiver.actorsChanged(state.shard, actors);
+    if (ended.some((actor) => receiver.hasQueued(state, actor))) return false;
+    if (!(await this.context.log.saveActors(state.shard, state.fence.ownerEpoch, actors)))
+      throw new OperatingError('owner_moved', 'another process owns the shard now');
+    state.actors = actors;
+    receiver.actorsChanged(state.shard, actors);
+    if (actors.lastSeqs !== before.lastSeqs) dependencies.streamsEnded(state);
+    return true;
+  }
+}
