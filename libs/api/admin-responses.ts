@@ -245,9 +245,9 @@ export const regionJoin = z
     applied: z
       .boolean()
       .meta({ description: 'Whether the region has a new identity because of this request' }),
-    state: z.enum(['stopped', 'joining', 'joined']).meta({
+    state: z.enum(['stopped', 'removed', 'joining', 'joined']).meta({
       description:
-        '`stopped`: the region waits for this request; `joining`: it fetches what its database lacks; `joined`: it needs nothing',
+        '`stopped`: the region waits for this request; `removed`: it runs, but another region has removed it; `joining`: it fetches what its database lacks; `joined`: it needs nothing',
     }),
     reason: z.string().nullable().meta({ description: 'Why the region does not serve' }),
     missingEvents: z

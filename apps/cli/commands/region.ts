@@ -37,7 +37,7 @@ export function addRegionCommands(program: Command, invocation: Invocation): voi
   );
   addEndpointOptions(region.command('join').argument('<region>'), { withRegion: false })
     .description(
-      'let a region continue after its database was lost, restored, or replaced by a standby that lags behind',
+      'let a region continue after its database was lost, restored, or replaced by a standby that lags behind, or after it was removed',
     )
     .option('--apply', 'make the change; without it, only show what the database lacks')
     .action((name: string, flags: RegionFlags) =>
@@ -189,12 +189,12 @@ function describeJoin(
 ): void {
   if (state === 'joined') return output.say(`${region} needs no new identity: nothing to change`);
   if (reason !== null) output.say(reason);
-  if (state === 'stopped' || applied)
+  if (state !== 'joining' || applied)
     output.say(
       `its database lacks ${missingEvents} of its events, and has ${eventsOnlyHere} that no other region has`,
     );
   if (applied) output.say(`${region} joins with a new identity; it serves when it has fetched what it lacks`);
-  else if (state === 'stopped') output.say(dryRunNote);
+  else if (state !== 'joining') output.say(dryRunNote);
 }
 
 function isSame({ before, after }: { readonly before: Membership; readonly after: Membership }): boolean {

@@ -19,8 +19,8 @@ import type { ShardOwner } from '@atoll/engine/ports/event-log.js';
 import type {
   EscrowOperationResult,
   JoinReport,
+  LocalStatus,
   RegionService,
-  ServiceStatus,
   ShardMode,
 } from '@atoll/engine/ports/service.js';
 import { audited as withAudit, type OperatorAction } from '@atoll/engine/runtime/audited.js';
@@ -60,13 +60,13 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
     },
 
     async links() {
-      const { links } = await service.status();
+      const { links } = await service.localStatus();
       const described = links.map((link) => ({ ...link, incompatibleTypes: [...link.incompatibleTypes] }));
       return { body: { region, links: described } };
     },
 
     async shards() {
-      const [status, owners] = await Promise.all([service.status(), service.owners()]);
+      const [status, owners] = await Promise.all([service.localStatus(), service.owners()]);
       const shards = owners.map((owner) => describeShard(owner, status, service.leaders()));
       return { body: { region, shards } };
     },
@@ -95,7 +95,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
     },
 
     async slo(): Promise<Result<SloResponse>> {
-      const [status, problem] = await Promise.all([service.status(), whyNotReady()]);
+      const [status, problem] = await Promise.all([service.localStatus(), whyNotReady()]);
       const [lag, commits, staleness, acks] = await Promise.all([
         context.quantiles('lag_millis'),
         context.quantiles('commit_millis'),
@@ -260,7 +260,7 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
 
 function describeShard(
   owner: ShardOwner,
-  { cursors }: ServiceStatus,
+  { cursors }: LocalStatus,
   leaders: ReturnType<RegionService['leaders']>,
 ) {
   const { region, epoch } = leaders.get(owner.shard) ?? { region: null, epoch: noEpoch };

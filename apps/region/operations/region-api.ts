@@ -35,7 +35,7 @@ export function createRegionApi(context: ApiContext) {
     whyNotReady,
     /** Updates the gauges of unapplied events, which are set whenever the status is read. They stay unchanged if the database does not respond. */
     async refreshGauges(): Promise<void> {
-      const refresh = service.status().catch((error: unknown) => toAtollError(error, report));
+      const refresh = service.localStatus().catch((error: unknown) => toAtollError(error, report));
       await Promise.race([refresh, pause(gaugesMillisMax)]);
     },
   };

@@ -101,6 +101,7 @@ export function buildConsensus(
     peerTracker,
   });
   return {
+    memberships,
     leaders,
     elections,
     leaderReturn,

@@ -291,7 +291,7 @@ it('a region that is cut off reports that its strong shards have no leader', asy
   await harness.handover('us');
   const leadersSeenIn = async (region: string): Promise<readonly unknown[]> => {
     const gauge = vi.spyOn(harness.world.telemetry.get(region)!, 'gauge').mockClear();
-    await harness.world.run(harness.world.region(region).status());
+    await harness.world.run(harness.world.region(region).localStatus());
     const calls = gauge.mock.calls as unknown as readonly [string, number, { readonly leader: string }][];
     return calls.flatMap(([name, value, labels]) =>
       name === 'strong_shards' && value > 0 ? labels.leader : [],

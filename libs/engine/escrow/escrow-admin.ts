@@ -90,6 +90,11 @@ export class EscrowAdmin {
     );
   }
 
+  /** Whether a region has units in any counter, as the state of this region shows it. @throws LogUnavailable */
+  async hasEscrow(region: string): Promise<boolean> {
+    return (await this.findEscrow(region, 1)).length > 0;
+  }
+
   private isOther(region: string): boolean {
     const { members, log } = this.context;
     return region !== log.identity.region && members.includes(region);
@@ -150,8 +155,8 @@ export class EscrowAdmin {
     return operations;
   }
 
-  /** Finds all escrow of a region, as the state of this region shows it. */
-  private async findEscrow(region: string): Promise<readonly FoundEscrow[]> {
+  /** Finds the escrow of a region, as the state of this region shows it: all, or that of at least `enough` entities. */
+  private async findEscrow(region: string, enough = Infinity): Promise<readonly FoundEscrow[]> {
     const { userTypes: types, log } = this.context;
     const found: FoundEscrow[] = [];
     for (const [name, type] of types) {
@@ -159,6 +164,7 @@ export class EscrowAdmin {
       for (let after: string | undefined; ;) {
         const rows = await log.listEntities(name, after, pageRows);
         for (const row of rows) found.push(...escrowIn(type, row, region));
+        if (found.length >= enough) return found;
         after = rows.at(-1)?.entity.id;
         if (rows.length < pageRows) break;
       }

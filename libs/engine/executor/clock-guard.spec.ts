@@ -40,7 +40,7 @@ describe('a region with a wrong wall clock', () => {
     const world = await acquainted();
     world.setSkew('eu', hour);
     await world.clock.advance(5_000);
-    const { clock } = await world.run(world.region('eu').status());
+    const { clock } = await world.run(world.region('eu').localStatus());
     expect(clock.isTrusted).toBe(false);
     expect(clock.disagreements.map(({ source: witness }) => witness).sort()).toEqual([
       'ap',
@@ -56,7 +56,7 @@ describe('a region with a wrong wall clock', () => {
     await world.clock.advance(5_000);
     await write(world, 'us');
     await write(world, 'ap');
-    expect((await world.run(world.region('us').status())).clock).toEqual({
+    expect((await world.run(world.region('us').localStatus())).clock).toEqual({
       isTrusted: true,
       disagreements: [],
     });

@@ -251,7 +251,7 @@ describe('a bug in a merge policy', () => {
     release();
     await world.clock.until(() => world.count('unexpected_errors_total') > 0, 'eu has received the event');
     isBroken = false;
-    const { stoppedStreams } = await world.region('eu').status();
+    const { stoppedStreams } = await world.region('eu').localStatus();
     expect(stoppedStreams).toMatchObject([{ shard: world.shardOf('likes', 'a'), reason: 'refused' }]);
     const other = ['b', 'c', 'd', 'e', 'f'].find(
       (id) => world.shardOf('likes', id) !== world.shardOf('likes', 'a'),

@@ -55,6 +55,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
       get reason() {
         return world.reason;
       },
+      refuse: async () => void (world.reason = stopped),
     },
     joining: () => undefined,
     restart: () => undefined,

@@ -25,7 +25,7 @@ export interface JoinCommandParts {
   readonly auth: RecordAuth;
   readonly hashing: Hashing;
   readonly clock: Clock;
-  readonly guard: Pick<DatabaseGuard, 'reason'>;
+  readonly guard: Pick<DatabaseGuard, 'reason' | 'refuse'>;
   /** Why the region does not serve although its database may be used: it is joining. */
   readonly joining: () => OperatingError | undefined;
   /** The region uses another actor now, so the process has to start again. */
@@ -54,6 +54,8 @@ const pauseMillis = 250;
 /**
  * Lets a region continue with a database that lacks commits, or is new (`atoll region join`). An operator, or the program that
  * promoted a standby, states by it that the earlier database is gone: Atoll cannot know whether its server is switched off.
+ *
+ * It also takes back a removal that has not reached all regions: they end the removal when they accept the new actor (ADR 0024).
  */
 export class JoinCommand {
   constructor(private readonly parts: JoinCommandParts) {}
@@ -82,6 +84,8 @@ export class JoinCommand {
     const refusal = guard.reason ?? joining();
     if (refusal?.code !== 'database_replaced' || state.actor !== identity.actor) {
       const isJoining = refusal !== undefined || state.actor !== identity.actor;
+      const removers = state.actor === identity.actor ? await this.findRemovers(isJoining) : [];
+      if (removers.length > 0) return this.takeBackRemoval(removers, apply);
       const reason = refusal?.message ?? null;
       return { state: isJoining ? 'joining' : 'joined', isApplied: false, reason, missing: 0, onlyHere: 0 };
     }
@@ -93,6 +97,26 @@ export class JoinCommand {
     const isApplied = await database.replaceActor(await this.earlierActors(responses));
     restart();
     return { state: 'joining', isApplied, ...report };
+  }
+
+  /** The regions that have removed this one. While it joins, the removal of its earlier databases does not count. */
+  private async findRemovers(isJoining: boolean): Promise<readonly string[]> {
+    const { identity } = this.parts;
+    const hasRemoved = ({ removed }: DatabaseResponse): boolean =>
+      removed.some(
+        ([one, actors]) => one === identity.region && (!isJoining || actors.includes(identity.actor)),
+      );
+    const responses = [...(await this.ask())];
+    return responses.flatMap(([region, response]) => (hasRemoved(response) ? [region] : [])).sort();
+  }
+
+  /** Stops the region only if it can join with its database: all others respond, and none has ended its streams earlier. */
+  private async takeBackRemoval(removers: readonly string[], apply: boolean): Promise<JoinReport> {
+    const compared = await this.compare(await this.askAll());
+    const reason = `it was removed in ${removers.join(', ')}, and needs a new identity to take part again`;
+    if (!apply) return { state: 'removed', isApplied: false, reason, ...compared };
+    await this.parts.guard.refuse(reason);
+    return this.attempt(apply);
   }
 
   /** With a new database, or after a start of its server, the region needs a moment to notice what is missing. */
@@ -110,8 +134,8 @@ export class JoinCommand {
     }
   }
 
-  /** @throws OperatingError unavailable if a region does not respond that the others have not removed */
-  private async askAll(): Promise<Responses> {
+  /** The responses of the other regions that respond. */
+  private async ask(): Promise<Responses> {
     const { regions, requests } = this.parts;
     const expected = { kind: 'database', millisMax: requestMillisMax } as const;
     const responses = new Map<string, DatabaseResponse>();
@@ -123,6 +147,13 @@ export class JoinCommand {
       }
     };
     await Promise.all(regions.map(ask));
+    return responses;
+  }
+
+  /** @throws OperatingError unavailable if a region does not respond that the others have not removed */
+  private async askAll(): Promise<Responses> {
+    const { regions } = this.parts;
+    const responses = await this.ask();
     const isRemoved = (region: string): boolean =>
       responses.size > 0 &&
       [...responses.values()].every(({ removed }) => removed.some(([one]) => one === region));

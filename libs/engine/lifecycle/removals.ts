@@ -32,6 +32,8 @@ const requestMillisMax = 2_000;
  *     an operator removes it in each remaining region, which then takes its events only from the others
  *        │  all of them have, and this region stores what they store of its events
  *     nothing waits for it any more
+ *
+ * No command deletes a removal. If the region returns, it joins with a new actor, and accepting that ends the removal (ADR 0024).
  */
 export class Removals {
   private readonly interval: Interval;
@@ -111,10 +113,12 @@ export class Removals {
 
   private async continue(): Promise<void> {
     const { workQueue } = this.parts;
-    for (const shard of workQueue.owned()) {
-      const state = workQueue.stateOf(shard);
-      for (const [region, { isComplete }] of state?.actors.removed ?? []) {
-        if (isComplete || !state || this.interval.isStopping) continue;
+    const states = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const open = states.filter(({ actors }) => [...actors.removed.values()].some((one) => !one.isComplete));
+    if (open.length === 0 || (await this.hasOneReturned(open))) return;
+    for (const state of open) {
+      for (const [region, { isComplete }] of state.actors.removed) {
+        if (isComplete || workQueue.stateOf(state.shard) !== state || this.interval.isStopping) continue;
         try {
           await this.complete(state, region);
         } catch (error) {
@@ -124,17 +128,42 @@ export class Removals {
     }
   }
 
+  /**
+   * A region that has removed all others has none left to ask, so it would complete an old removal at once. The removed region may
+   * have returned since, and be the only one with writes that it has confirmed. So this region waits while one of them responds.
+   */
+  private async hasOneReturned(states: readonly ShardState[]): Promise<boolean> {
+    const { regions } = this.context.peers;
+    const alone = states.filter(({ actors }) => regions.every((one) => actors.removed.has(one)));
+    const open = regions.filter((one) => alone.some(({ actors }) => !actors.removed.get(one)?.isComplete));
+    return (await Promise.all(open.map((region) => this.responds(region)))).includes(true);
+  }
+
+  private async responds(region: string): Promise<boolean> {
+    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
+    try {
+      await this.parts.requests.one(region, { kind: 'database' }, expected);
+      return true;
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return false;
+    }
+  }
+
   private async complete(state: ShardState, region: string): Promise<void> {
     const { peers } = this.context;
     const { antiEntropy, requests, shardRemovals } = this.parts;
     const { shard, actors } = state;
     const others = peers.regions.filter((other) => !actors.removed.has(other));
+    const skipped = peers.regions.filter((other) => actors.removed.has(other));
     const stored: VersionVector[] = [];
     const request = { kind: 'removal', shard, region } as const;
     const expected = { kind: 'joined', millisMax: requestMillisMax } as const;
     for (const other of others) {
       const response = await requests.one(other, request, expected);
       if (!response.isAccepted) return;
+      // A region that is not asked may have more events, and pass them on to one that has not removed it.
+      if (!skipped.every((one) => response.removed.some(([removed]) => removed === one))) return;
       const ofRemoved = new Map([...response.stored].filter(([actor]) => regionOf(actor) === region));
       stored.push(ofRemoved);
       antiEntropy.fetchUpTo(other, shard, ofRemoved);

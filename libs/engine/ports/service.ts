@@ -22,6 +22,7 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from './event-log.js';
+import type { UnfinishedOperation } from './unfinished-operation.js';
 
 /** `{ field, op, … }` as the client sent it. The API server has checked its size, not its meaning. */
 export interface FieldOperation {
@@ -268,12 +269,15 @@ export interface StoppedStream {
 
 /** What a region lacks that has to join with its database (PROTOCOL §9). */
 export interface JoinReport {
-  /** `stopped`: it waits for an operator. `joining`: it fetches what it lacks, or is about to. `joined`: it needs nothing. */
-  readonly state: 'stopped' | 'joining' | 'joined';
+  /**
+   * `stopped`: it waits for an operator. `removed`: it runs, but another region has removed it. `joining`: it fetches what it lacks,
+   * or is about to. `joined`: it needs nothing.
+   */
+  readonly state: 'stopped' | 'removed' | 'joining' | 'joined';
   /** Whether the request has changed anything. */
   readonly isApplied: boolean;
   readonly reason: string | null;
-  /** Events of this region that others have and its database lacks, and the reverse. 0 unless the state was `stopped`. */
+  /** Events of this region that others have and its database lacks, and the reverse. 0 unless the state was `stopped` or `removed`. */
   readonly missing: number;
   readonly onlyHere: number;
 }
@@ -289,7 +293,8 @@ export interface RemovalReport {
   readonly isApplied: boolean;
 }
 
-export interface ServiceStatus {
+/** What a process knows without asking other regions. */
+export interface LocalStatus {
   readonly region: string;
   readonly actor: string;
   readonly process: string;
@@ -312,6 +317,10 @@ export interface ServiceStatus {
     number,
     ReadonlyMap<string, { readonly stored: number; readonly applied: number }>
   >;
+}
+
+export interface ServiceStatus extends LocalStatus {
+  readonly operations: readonly UnfinishedOperation[];
 }
 
 /** The consensus state of a strong shard, as its owner in a region knows it. */
@@ -470,7 +479,9 @@ export interface RegionService {
   ): RunningFeed;
   /** One session token that covers all of the given ones. @throws OperatingError invalid_session */
   joinSessions(sessions: Iterable<string | SessionCursors>): string;
+  /** Asks the other regions. One that has just become silent delays the result by a second. */
   status(): Promise<ServiceStatus>;
+  localStatus(): Promise<LocalStatus>;
   owners(): Promise<readonly ShardOwner[]>;
   /** Known leader and epoch of each strong shard that this process owns. */
   leaders(): ReadonlyMap<number, { readonly region: string; readonly epoch: Epoch }>;
@@ -494,8 +505,9 @@ export interface RegionService {
   typeModes(): Promise<readonly TypeModes[]>;
   /** Changes a type between strong and eventual while it is in use, or cancels such a move (PROTOCOL §8). */
   moveType(move: TypeMove, options: CallOptions): Promise<TypeMoveResult>;
-  /** Transfers all escrow of this region to another one, before this region is taken down. */
+  /** Lets this region continue without another one (PROTOCOL §9). */
   removeRegion(region: string, apply: boolean, waitMillis: number): Promise<RemovalReport>;
+  /** Transfers all escrow of this region to another one, before this region is taken down. */
   drainEscrow(to: string, execute: boolean): Promise<EscrowOperationResult>;
   /**
    * Takes over the escrow of a region whose database is destroyed, as the operator confirms by this call

@@ -39,7 +39,7 @@ it('does not serve a session from the memory of a process that lost its shards w
   const paused = service('eu-a');
   const passes = (millis: number): Promise<boolean> => world.step(() => false, millis);
   await passes(1_000);
-  const { owned } = await after(paused.service.status());
+  const { owned } = await after(paused.service.localStatus());
   const { entity, add } = likesIn(owned, world.shards);
   const us = service('us-a').service;
   const first = await after(us.submit(add, wait));
@@ -62,7 +62,7 @@ it('does not write on its old copy of an entity when it gets a shard back', asyn
   const [first, second] = [service('eu-a'), service('eu-b')];
   const passes = (millis: number): Promise<boolean> => world.step(() => false, millis);
   await passes(1_000);
-  const { entity, add } = likesIn((await after(first.service.status())).owned, world.shards);
+  const { entity, add } = likesIn((await after(first.service.localStatus())).owned, world.shards);
   await after(first.service.submit(add, wait));
   first.life.pause();
   await after(service('us-a').service.submit(add, wait));
@@ -79,7 +79,7 @@ it('responds to a command in time while the owner of its shard is paused', async
   const { world, after, service } = await worldWithTwoProcessesInEu();
   const [paused, other] = [service('eu-a'), service('eu-b')];
   await world.step(() => false, 1_000);
-  const { add } = likesIn((await after(paused.service.status())).owned, world.shards);
+  const { add } = likesIn((await after(paused.service.localStatus())).owned, world.shards);
   paused.life.pause();
   const from = world.clock.monotonicMillis();
   const error: unknown = await after(
@@ -93,7 +93,7 @@ it('rejects a command for good only if no unresponsive owner may have stored it'
   const { world, after, service } = await worldWithTwoProcessesInEu();
   const [paused, other] = [service('eu-a'), service('eu-b')];
   await world.step(() => false, 1_000);
-  const { add } = likesIn((await after(paused.service.status())).owned, world.shards);
+  const { add } = likesIn((await after(paused.service.localStatus())).owned, world.shards);
   const { seen } = await after(other.service.submit(add, wait));
   await after(other.service.submit(add, wait));
   const command = { ...add, ifMatch: [seen], mutationId: world.mutationId('eu') };

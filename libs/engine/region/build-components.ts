@@ -21,6 +21,7 @@ import { ProgressSignal } from '../runtime/signal.js';
 import { buildShardMemory } from '../shard/build-shard-memory.js';
 import { buildWrites } from '../writes/build-writes.js';
 import { validateForwarded } from '../writes/validate-command.js';
+import { OperationsReader } from './operations-reader.js';
 import { ShardLifecycle } from './shard-lifecycle.js';
 import { StatusReader } from './status-reader.js';
 
@@ -77,7 +78,17 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig)
   const { cursors, dependencies, staleness } = antiEntropy;
   const { missing, publisher } = replication;
   const { leaders, joining, typeMover } = consensus;
+  const operations = new OperationsReader(context, {
+    workQueue,
+    requests,
+    peerTracker,
+    memberships: consensus.memberships,
+    membershipAdmin: consensus.membershipAdmin,
+    typeAdmin: consensus.typeAdmin,
+    escrowAdmin: consensus.escrowAdmin,
+  });
   const status = new StatusReader(context, {
+    operations,
     workQueue,
     receiver,
     publisher,

@@ -38,6 +38,7 @@ import type {
   ChangeNotice,
   Command,
   HistoryEntry,
+  LocalStatus,
   MembershipChangeResult,
   ReadOptions,
   ReadOutcome,
@@ -406,6 +407,10 @@ export class RegionProcess implements RegionService {
 
   status(): Promise<ServiceStatus> {
     return mapStorageErrors(() => this.components.status.read());
+  }
+
+  localStatus(): Promise<LocalStatus> {
+    return mapStorageErrors(() => this.components.status.readLocal());
   }
 
   owners(): Promise<readonly ShardOwner[]> {

@@ -270,7 +270,7 @@ it('a process of the release before takes over the shards in which a new field w
   releases.set('us#2', next);
   await world.start('us', 2);
   await world.clock.advance(10_000);
-  const { owned } = await world.run(world.region('us#2').status());
+  const { owned } = await world.run(world.region('us#2').localStatus());
   const isOwned = ({ type, id }: EntityRef): boolean => owned.includes(world.shardOf(type, id));
   const [ofNew, ofOld] = [notes.find(isOwned)!, notes.find((one) => !isOwned(one))!];
   const add = { field: 'tags', op: 'add', element: 'red' };

@@ -7,9 +7,10 @@ import type { Publisher } from '../replication/publisher.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import type { LinkStatus, ServiceStatus } from '../ports/service.js';
+import type { LinkStatus, LocalStatus, ServiceStatus } from '../ports/service.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { OperationsReader } from './operations-reader.js';
 
 export interface StatusReaderParts {
   readonly workQueue: WorkQueue;
@@ -21,6 +22,7 @@ export interface StatusReaderParts {
   readonly cursors: RegionCursors;
   readonly admission: Pick<Admission, 'inProgress'>;
   readonly leaders: Pick<LeaderTracker, 'activeLeaderOf'>;
+  readonly operations: OperationsReader;
 }
 
 /** Reads the status of a process for operators: its shards, its links, its backlogs. */
@@ -31,6 +33,11 @@ export class StatusReader {
   ) {}
 
   async read(): Promise<ServiceStatus> {
+    const local = await this.readLocal();
+    return { ...local, operations: await this.parts.operations.read(local.links) };
+  }
+
+  async readLocal(): Promise<LocalStatus> {
     const { log, transport, telemetry, processId } = this.context;
     const { workQueue, admission, cursors } = this.parts;
     // Before the first query, which may fail.
@@ -70,7 +77,7 @@ export class StatusReader {
     };
   }
 
-  private stoppedStreams(shard: number): ServiceStatus['stoppedStreams'] {
+  private stoppedStreams(shard: number): LocalStatus['stoppedStreams'] {
     const { receiver, workQueue } = this.parts;
     const stopped = [...(workQueue.stateOf(shard)?.stoppedStreams.values() ?? [])];
     const blocked = receiver.blockedAt(shard).map((dot) => ({ dot, reason: 'unreadable' as const }));
@@ -91,12 +98,12 @@ export class StatusReader {
     for (const [leader, count] of counts) telemetry.gauge('strong_shards', count, { leader });
   }
 
-  private clock(): ServiceStatus['clock'] {
+  private clock(): LocalStatus['clock'] {
     const { isTrusted, disagreements } = this.parts.clockGuard.reading();
     return { isTrusted, disagreements };
   }
 
-  private link(region: string, stoppedStreams: ServiceStatus['stoppedStreams']): LinkStatus {
+  private link(region: string, stoppedStreams: LocalStatus['stoppedStreams']): LinkStatus {
     const { antiEntropy, publisher, agreement, workQueue } = this.parts;
     const removals = workQueue.owned().map((shard) => workQueue.stateOf(shard)?.actors.removed.has(region));
     const { lastHeartbeatMillisAgo, behindHere, behindThere } = antiEntropy.linkProgress(region);
@@ -115,7 +122,7 @@ export class StatusReader {
     };
   }
 
-  private cursorMap(shards: number): ServiceStatus['cursors'] {
+  private cursorMap(shards: number): LocalStatus['cursors'] {
     const map = new Map<number, Map<string, { readonly stored: number; readonly applied: number }>>();
     for (let shard = 0; shard < shards; shard += 1) {
       const stored = this.parts.cursors.vector(shard, 'stored');

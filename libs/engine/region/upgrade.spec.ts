@@ -53,7 +53,7 @@ async function likeEverywhere(): Promise<readonly unknown[]> {
 }
 
 async function refusalsOf(region: string): Promise<readonly (string | null)[]> {
-  const { links } = await world.run(world.region(region).status());
+  const { links } = await world.run(world.region(region).localStatus());
   return links.map(({ incompatibleVersion }) => incompatibleVersion);
 }
 

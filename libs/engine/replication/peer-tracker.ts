@@ -35,6 +35,8 @@ interface Peer {
   readonly created: Map<number, Dot>;
   /** Per shard: when the region last reported its cursors, in monotonic milliseconds. */
   readonly reportedAtMillis: Map<number, number>;
+  /** Shards in which its database had not joined at the last report. */
+  readonly joiningShards: Set<number>;
 }
 
 /**
@@ -82,6 +84,8 @@ export class PeerTracker {
     const peer = this.peer(region);
     peer.created.set(state.shard, { actor, seq: lastSeq });
     peer.storedOfOurs.set(state.shard, seqOf(stored, this.context.identity.actor));
+    if (isJoining === true) peer.joiningShards.add(state.shard);
+    else peer.joiningShards.delete(state.shard);
     if (isJoining === true) return this.forgetApplied(state.shard, region);
     peer.reportedAtMillis.set(state.shard, this.context.clock.monotonicMillis());
     this.stabilityOf(state.shard).report(region, { applied, lastSeq, actor }, appliedVector(state));
@@ -104,6 +108,7 @@ export class PeerTracker {
 
   lost(shard: number): void {
     this.stability.delete(shard);
+    for (const { joiningShards } of this.peers.values()) joiningShards.delete(shard);
   }
 
   /** What every region has applied of a shard. Empty for a shard that this process does not own. */
@@ -118,6 +123,12 @@ export class PeerTracker {
   actorOf(region: string): Actor | 'unknown' | undefined {
     if (!this.context.peers.regions.includes(region)) return undefined;
     return this.peers.get(region)?.actor ?? 'unknown';
+  }
+
+  /** The database of a region, if it had not joined in all shards of this process at its last heartbeat. */
+  joiningActorOf(region: string): Actor | undefined {
+    const peer = this.peers.get(region);
+    return peer && peer.joiningShards.size > 0 ? peer.actor : undefined;
   }
 
   /** Whether a region has just sent heartbeats. */
@@ -158,6 +169,7 @@ export class PeerTracker {
         storedOfOurs: new Map(),
         created: new Map(),
         reportedAtMillis: new Map(),
+        joiningShards: new Set(),
       };
       this.peers.set(region, peer);
     }

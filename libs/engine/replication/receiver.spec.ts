@@ -202,7 +202,7 @@ describe('records that a client of the broker injects', () => {
     for (const by of [1, 2])
       await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', by), wait));
     const status = async (): Promise<unknown> => {
-      const { links, stoppedStreams } = await world.region('us').status();
+      const { links, stoppedStreams } = await world.region('us').localStatus();
       return { link: links[0], stoppedStreams };
     };
     await world.clock.advance(120_000);
@@ -250,7 +250,7 @@ describe('records that a client of the broker injects', () => {
       .inject('eu', world.shardOf('likes', 'a'), { key: 'likes/a', value, proof: proofOf('eu', value) });
     await world.clock.until(() => world.count('forks_total') > 0, 'the fork is noticed');
     expect(storedHere(world)).toBe(1);
-    expect((await world.region('us').status()).stoppedStreams).toEqual([
+    expect((await world.region('us').localStatus()).stoppedStreams).toEqual([
       { shard: world.shardOf('likes', 'a'), dot: { actor: 'eu~1', seq: 1 }, reason: 'fork' },
     ]);
   });

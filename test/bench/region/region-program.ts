@@ -225,7 +225,7 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
 /** Waits until the processes of the region have shared the shards evenly. */
 async function waitForShards(engine: RegionProcess, share: number): Promise<ReadonlySet<number>> {
   for (;;) {
-    const { owned } = await engine.status();
+    const { owned } = await engine.localStatus();
     // A region with a new database refuses requests until the other regions have accepted it.
     if (owned.length === share && engine.refusal === undefined) return new Set(owned);
     await sleep(50);

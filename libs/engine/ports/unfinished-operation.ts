@@ -1,0 +1,44 @@
+import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import type { Consistency } from '@atoll/core/consensus/type-moves.js';
+
+/** One thing for an operator to do. */
+export type OperatorStep =
+  | {
+      /**
+       * - `start`, `stop`: all processes of the region.
+       * - `join`, `remove`: `atoll region join`, `atoll region remove`.
+       * - `revoke`: `atoll escrow revoke --from`.
+       * - `take-out`: deploy the other regions with settings that do not name it.
+       * - `deploy`: give it the same release as all other regions.
+       */
+      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'revoke' | 'take-out' | 'deploy';
+      readonly region: string;
+    }
+  | { readonly action: 'change-members'; readonly change: MemberChange }
+  | { readonly action: 'move'; readonly type: string; readonly to: Consistency; readonly isAbort: boolean };
+
+/** An operation of several regions or shards that has begun and not ended, as far as one region knows (ADR 0024). */
+export interface UnfinishedOperation {
+  readonly operation:
+    | 'remove-region'
+    | 'close-region'
+    | 'join-region'
+    | 'revoke-escrow'
+    | 'change-members'
+    | 'move-type'
+    | 'deploy';
+  /** A region. For `move-type` a type; for `deploy` a type, a field as `cart.note`, or `the protocol version`. */
+  readonly subject: string;
+  /** Regions that are known to have done their part. */
+  readonly doneIn: readonly string[];
+  /** Regions that have not, or that do not respond. */
+  readonly pendingIn: readonly string[];
+  /** Shards of this region in which the operation has not ended. */
+  readonly pendingShards: readonly number[];
+  /** Whether clients are affected, or nothing becomes stable, until it ends. */
+  readonly isHarmful: boolean;
+  /** The steps that finish it, in order. Empty: the regions finish it by themselves. */
+  readonly forward: readonly OperatorStep[];
+  /** The steps that undo it, in order. Empty: there is no safe way back. */
+  readonly back: readonly OperatorStep[];
+}

@@ -1,0 +1,126 @@
+import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
+import { membershipOf } from '@atoll/core/consensus/membership.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { KnownMemberships } from '../consensus/known-memberships.js';
+import type { MembershipAdmin } from '../consensus/membership-admin.js';
+import type { TypeAdmin } from '../consensus/type-admin.js';
+import type { EscrowAdmin } from '../escrow/escrow-admin.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import type { ShardOwner } from '../ports/event-log.js';
+import type { LinkStatus } from '../ports/service.js';
+import type { UnfinishedOperation } from '../ports/unfinished-operation.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
+import { isTransient } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { SingleFlight } from '../runtime/single-flight.js';
+import { withTimeout } from '../runtime/with-timeout.js';
+import { isRemovalComplete, unfinishedOperations, type OperationFacts } from './unfinished-operations.js';
+
+export interface OperationsReaderParts {
+  readonly workQueue: Pick<WorkQueue, 'ownedCount'>;
+  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'joiningActorOf'>;
+  readonly memberships: Pick<KnownMemberships, 'all'>;
+  readonly membershipAdmin: Pick<MembershipAdmin, 'show'>;
+  readonly typeAdmin: Pick<TypeAdmin, 'show'>;
+  readonly escrowAdmin: Pick<EscrowAdmin, 'hasEscrow'>;
+}
+
+/** How long a database, process or region that does not respond delays each of the two steps of `read`. */
+const waitMillisMax = 1_000;
+
+/** Collects the facts that show unfinished operations, from this region and from the others. */
+export class OperationsReader {
+  /** Removed regions whose units are all revoked. Finding that out reads every bounded counter. */
+  private readonly withoutEscrow = new Set<string>();
+  private readonly escrowSearch = new SingleFlight(() => this.findEscrowHolders());
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: OperationsReaderParts,
+  ) {}
+
+  /** Leaves out what cannot be read now: operators need the status most when something does not respond. */
+  async read(links: readonly LinkStatus[]): Promise<readonly UnfinishedOperation[]> {
+    const { identity, log } = this.context;
+    const { peerTracker, typeAdmin } = this.parts;
+    const shards = await this.inTime(log.owners());
+    if (!shards) return [];
+    const [responses, strong, types = [], escrowHolders = []] = await Promise.all([
+      this.askOthers(shards),
+      this.inTime(this.readStrong()),
+      this.inTime(typeAdmin.show()),
+      this.inTime(this.escrowSearch.run()),
+    ]);
+    const joining = new Map(
+      links.flatMap(({ region }) => {
+        const actor = peerTracker.joiningActorOf(region);
+        return actor === undefined ? [] : [[region, actor] as const];
+      }),
+    );
+    const { region, actor } = identity;
+    return unfinishedOperations({
+      region,
+      actor,
+      links,
+      shards,
+      responses,
+      joining,
+      strong,
+      types,
+      escrowHolders,
+    });
+  }
+
+  /** Does not wait for regions that send no heartbeats, unless this process would not receive or use them. */
+  private async askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
+    const { peerTracker, requests, workQueue } = this.parts;
+    const mayRespond = (region: string): boolean =>
+      workQueue.ownedCount === 0 ||
+      peerTracker.silentMillis(region) < silenceMillisMax ||
+      shards.some(({ actors }) => actors.removed.get(region)?.isComplete === false);
+    const expected = { kind: 'database', millisMax: waitMillisMax } as const;
+    const responses = await Promise.all(
+      this.context.peers.regions.filter(mayRespond).map(async (region) => {
+        const response = await this.inTime(requests.one(region, { kind: 'database' }, expected));
+        return response ? [[region, response] as const] : [];
+      }),
+    );
+    return new Map(responses.flat());
+  }
+
+  private async readStrong(): Promise<OperationFacts['strong']> {
+    const { membershipAdmin, memberships } = this.parts;
+    const strong = await membershipAdmin.show();
+    if (strong.shards.every(({ promised }) => sameEpoch(promised, noEpoch))) return undefined;
+    return { ...strong, previous: membershipOf(memberships.all, strong.membership.number - 1) };
+  }
+
+  private async findEscrowHolders(): Promise<readonly string[]> {
+    const shards = await this.context.log.owners();
+    const removed = [...(shards[0]?.actors.removed.keys() ?? [])].filter((one) =>
+      isRemovalComplete(shards, one),
+    );
+    for (const region of this.withoutEscrow) if (!removed.includes(region)) this.withoutEscrow.delete(region);
+    for (const region of removed)
+      if (!this.withoutEscrow.has(region) && !(await this.parts.escrowAdmin.hasEscrow(region)))
+        this.withoutEscrow.add(region);
+    return removed.filter((region) => !this.withoutEscrow.has(region));
+  }
+
+  /** @returns `undefined` if the work fails for now, or takes too long */
+  private async inTime<T>(work: Promise<T>): Promise<T | undefined> {
+    const { clock } = this.context;
+    const late = (): OperatingError => new OperatingError('deadline_exceeded', 'the status does not wait');
+    try {
+      return await withTimeout(clock, work, {
+        deadlineMillis: clock.monotonicMillis() + waitMillisMax,
+        late,
+      });
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return undefined;
+    }
+  }
+}

@@ -1,0 +1,288 @@
+import type { Actor } from '@atoll/core/clocks/dot.js';
+import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
+import type { MemberChange, Membership } from '@atoll/core/consensus/membership.js';
+import type { ShardOwner } from '../ports/event-log.js';
+import type { LinkStatus, StrongMembers, TypeModes } from '../ports/service.js';
+import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
+import type { DatabaseResponse } from '../protocol/messages.js';
+
+/** What one process knows about the operations of operators. Nothing is stored for this purpose. */
+export interface OperationFacts {
+  readonly region: string;
+  readonly actor: Actor;
+  /** The other regions of the settings. */
+  readonly links: readonly LinkStatus[];
+  /** All shards of this region. */
+  readonly shards: readonly ShardOwner[];
+  /** Of the other regions that have responded just now. */
+  readonly responses: ReadonlyMap<string, Pick<DatabaseResponse, 'removed' | 'succession'>>;
+  /** By other region: its database, if that had not joined at its last heartbeat. */
+  readonly joining: ReadonlyMap<string, Actor>;
+  /** `undefined` if no shard has ever had a leader. */
+  readonly strong: (StrongMembers & { readonly previous: Membership | undefined }) | undefined;
+  readonly types: readonly TypeModes[];
+  /** Removed regions that still have units of bounded counters. */
+  readonly escrowHolders: readonly string[];
+}
+
+/** Finds the operations that have begun and not ended (ADR 0024). */
+export function unfinishedOperations(facts: OperationFacts): readonly UnfinishedOperation[] {
+  return [
+    ...allRegions(facts).flatMap((subject) => removalOf(subject, facts) ?? []),
+    ...allRegions(facts).flatMap((subject) => joinOf(subject, facts) ?? []),
+    ...facts.escrowHolders.map((subject) => revocationOf(subject, facts)),
+    ...memberChanges(facts),
+    ...facts.types.flatMap((modes) => moveOf(modes, facts) ?? []),
+    ...deploys(facts),
+  ];
+}
+
+/** Whether this region continues without another one, in all shards. */
+export function isRemovalComplete(shards: readonly ShardOwner[], region: string): boolean {
+  return shards.length > 0 && shards.every(({ actors }) => actors.removed.get(region)?.isComplete === true);
+}
+
+function removalOf(subject: string, facts: OperationFacts): UnfinishedOperation | undefined {
+  const { region, shards, responses } = facts;
+  const removers = removersOf(subject, facts);
+  const joining = joiningActorOf(subject, facts);
+  // The regions forget the removal when they accept the new database.
+  const isReturning = joining !== undefined && ![...removers.values()].flat().includes(joining);
+  if (removers.size === 0 || isReturning) return undefined;
+
+  const remaining = allRegions(facts).filter((one) => one !== subject && !isRemovedByAll(one, facts));
+  const isComplete = isRemovalComplete(shards, subject);
+  const hasRemoved = (one: string): boolean => {
+    if (one === region) return shards.every(({ actors }) => actors.removed.has(subject));
+    return responses.has(one) ? removers.has(one) : isComplete;
+  };
+  const pendingIn = remaining.filter((one) => !hasRemoved(one));
+  if (pendingIn.length === 0 && subject === region) return undefined;
+  if (pendingIn.length === 0 && isComplete) return closingOf(subject, remaining, facts);
+
+  const open = shards.filter(({ actors }) => actors.removed.get(subject)?.isComplete !== true);
+  // Once all regions have removed it, each of the others may have ended its streams.
+  const mayBeEnded = remaining.length > 1 && remaining.every((one) => removers.has(one));
+  const mayReturn = open.length === shards.length && !mayBeEnded;
+  return {
+    operation: 'remove-region',
+    subject,
+    doneIn: remaining.filter(hasRemoved),
+    pendingIn,
+    pendingShards: subject === region ? [] : open.map(({ shard }) => shard),
+    isHarmful: true,
+    forward: [
+      { action: 'stop', region: subject },
+      ...stepsToReach(remaining, facts),
+      { action: 'remove', region: subject },
+    ],
+    back: mayReturn
+      ? [...stepsToReach([subject, ...remaining], facts), { action: 'join', region: subject }]
+      : [],
+  };
+}
+
+/** The removal is complete, and the settings still name the region. */
+function closingOf(
+  subject: string,
+  remaining: readonly string[],
+  facts: OperationFacts,
+): UnfinishedOperation {
+  const members = facts.strong?.membership.members ?? [];
+  const change = { kind: 'remove', region: subject, isStopped: members.length === 2 } as const;
+  return {
+    operation: 'close-region',
+    subject,
+    doneIn: [],
+    pendingIn: remaining,
+    pendingShards: [],
+    isHarmful: false,
+    forward: [
+      ...(members.includes(subject) ? [{ action: 'change-members', change } as const] : []),
+      { action: 'take-out', region: subject },
+    ],
+    back: [
+      { action: 'start', region: subject },
+      { action: 'join', region: subject },
+    ],
+  };
+}
+
+/** A new region, or a new database. The earlier database cannot take part again, so there is no way back. */
+function joinOf(subject: string, facts: OperationFacts): UnfinishedOperation | undefined {
+  const { region, shards, responses } = facts;
+  const actor = joiningActorOf(subject, facts);
+  if (actor === undefined || [...removersOf(subject, facts).values()].flat().includes(actor))
+    return undefined;
+  const others = allRegions(facts).filter((one) => one !== subject && !isRemovedByAll(one, facts));
+  const isOwn = subject === region;
+  const open = shards.filter(({ actors }) =>
+    isOwn ? !actors.isJoined : actors.successions.get(subject)?.actor !== actor,
+  );
+  // Only the region that joins learns whether a third one has accepted it.
+  const doneIn = others.filter((one) =>
+    isOwn ? responses.get(one)?.succession?.actor === actor : one === region && open.length === 0,
+  );
+  return {
+    operation: 'join-region',
+    subject,
+    doneIn,
+    pendingIn: [
+      subject,
+      ...others.filter((one) => (isOwn || one === region) && !doneIn.includes(one)),
+    ].sort(),
+    pendingShards: open.map(({ shard }) => shard),
+    isHarmful: isOwn,
+    forward: stepsToReach([subject, ...others], facts),
+    back: [],
+  };
+}
+
+function revocationOf(subject: string, { region }: OperationFacts): UnfinishedOperation {
+  return {
+    operation: 'revoke-escrow',
+    subject,
+    doneIn: [],
+    pendingIn: [region],
+    pendingShards: [],
+    isHarmful: false,
+    forward: [{ action: 'revoke', region: subject }],
+    back: [],
+  };
+}
+
+/** A change of the members is decided at once. Each shard then needs an election with the old and the new members. */
+function memberChanges(facts: OperationFacts): readonly UnfinishedOperation[] {
+  const { strong } = facts;
+  if (!strong?.previous) return [];
+  const { membership: latest, previous, shards } = strong;
+  const open = shards.filter(
+    ({ promised, decided }) => !sameEpoch(promised, noEpoch) && decided.membership < latest.number,
+  );
+  const voters = [...new Set([...previous.members, ...latest.members])].sort();
+  const subject = voters.find((one) => roleOf(one, previous) !== roleOf(one, latest));
+  if (open.length === 0 || subject === undefined) return [];
+  const running = voters.filter((one) => !latest.stopped.includes(one) && !isRemovedByAll(one, facts));
+  const before = roleOf(subject, previous);
+  const change: MemberChange =
+    before === 'none'
+      ? { kind: 'remove', region: subject, isStopped: false }
+      : { kind: 'add', region: subject, isWitness: before === 'witness' };
+  const reach = stepsToReach(running, facts);
+  return [
+    {
+      operation: 'change-members',
+      subject,
+      doneIn: [],
+      pendingIn: [facts.region],
+      pendingShards: open.map(({ shard }) => shard),
+      isHarmful: false,
+      forward: reach,
+      back: running.includes(subject) ? [...reach, { action: 'change-members', change }] : [],
+    },
+  ];
+}
+
+function roleOf(region: string, { members, witnesses }: Membership): 'none' | 'witness' | 'member' {
+  if (!members.includes(region)) return 'none';
+  return witnesses.includes(region) ? 'witness' : 'member';
+}
+
+function moveOf({ type, shards }: TypeModes, facts: OperationFacts): UnfinishedOperation | undefined {
+  const known = shards.filter(({ mode }) => mode !== 'unknown');
+  const closing = known.filter(({ mode }) => mode === 'closing');
+  if (closing.length === 0 && new Set(known.map(({ mode }) => mode)).size <= 1) return undefined;
+  // The latest move has ended a phase in the shards that it has reached.
+  const latest = known.reduce((a, b) => (b.phase > a.phase ? b : a));
+  const to = closing.length > 0 || latest.mode === 'strong' ? 'strong' : 'eventual';
+  const regions = allRegions(facts);
+  const open = regions.filter((one) => closing.some(({ closed }) => !closed.includes(one)));
+  return {
+    operation: 'move-type',
+    subject: type,
+    doneIn: open.length > 0 ? regions.filter((one) => !open.includes(one)) : [],
+    pendingIn: open.length > 0 ? open : regions,
+    pendingShards: known.filter(({ mode }) => mode !== to).map(({ shard }) => shard),
+    isHarmful: true,
+    // A move to strong waits for every region of the settings.
+    forward: [
+      ...stepsToReach(to === 'strong' ? regions : [], facts),
+      { action: 'move', type, to, isAbort: false },
+    ],
+    back: [{ action: 'move', type, to, isAbort: true }],
+  };
+}
+
+/**
+ * Releases that do not work together. No region knows which one is the later one, so the way forward is also the way back. Other
+ * differences between releases do no harm (PROTOCOL §12).
+ */
+function deploys({ region, links, shards }: OperationFacts): readonly UnfinishedOperation[] {
+  const differences = links
+    .filter((link) => !isRemovalComplete(shards, link.region))
+    .flatMap(({ region: other, incompatibleTypes, incompatibleVersion }) =>
+      [...(incompatibleVersion === null ? [] : ['the protocol version']), ...incompatibleTypes].map(
+        (subject) => ({ subject, other }),
+      ),
+    );
+  return [...Map.groupBy(differences, ({ subject }) => subject)].map(([subject, found]) => {
+    const pendingIn = [region, ...found.map(({ other }) => other)].sort();
+    const steps = pendingIn.map((one) => ({ action: 'deploy', region: one }) as const);
+    return {
+      operation: 'deploy',
+      subject,
+      doneIn: [],
+      pendingIn,
+      pendingShards: [],
+      isHarmful: true,
+      forward: steps,
+      back: steps,
+    };
+  });
+}
+
+function allRegions({ region, links }: OperationFacts): readonly string[] {
+  return [region, ...links.map((link) => link.region)].sort();
+}
+
+/** By region that has removed the subject in at least one shard: the databases that it has removed. */
+function removersOf(subject: string, facts: OperationFacts): ReadonlyMap<string, readonly Actor[]> {
+  const removers = new Map<string, readonly Actor[]>();
+  const own = facts.shards.flatMap(({ actors }) => actors.removed.get(subject) ?? []);
+  const ownActors = own.flatMap(({ actors }) => actors);
+  if (own.length > 0) removers.set(facts.region, ownActors);
+  for (const [other, { removed }] of facts.responses)
+    for (const [one, actors] of removed)
+      if (one === subject && other !== subject) removers.set(other, actors);
+  return removers;
+}
+
+/** Whether a region is silent, and all that respond have removed it. */
+function isRemovedByAll(subject: string, facts: OperationFacts): boolean {
+  if (subject === facts.region || facts.responses.has(subject)) return false;
+  const removers = removersOf(subject, facts);
+  const informed = [...facts.responses.keys()];
+  // A database that joins does not know the removals of the others.
+  const isInformed = informed.length === 0 || facts.shards.every(({ actors }) => actors.isJoined);
+  return [...informed, ...(isInformed ? [facts.region] : [])].every((one) => removers.has(one));
+}
+
+function joiningActorOf(
+  subject: string,
+  { region, actor, shards, joining }: OperationFacts,
+): Actor | undefined {
+  if (subject !== region) return joining.get(subject);
+  // A shard without an owner has not begun: the region may wait for `atoll region join`.
+  const isJoining = shards.some((one) => !one.actors.isJoined && one.leaseRemainingMillis > 0);
+  return isJoining ? actor : undefined;
+}
+
+/** The steps after which all of these regions of the settings respond, or are not needed any more. */
+function stepsToReach(regions: readonly string[], facts: OperationFacts): readonly OperatorStep[] {
+  return facts.links
+    .filter(({ region }) => regions.includes(region) && !facts.responses.has(region))
+    .map(({ region }) => ({
+      action: isRemovalComplete(facts.shards, region) ? 'take-out' : 'start',
+      region,
+    }));
+}
