@@ -174,7 +174,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The change was discarded: its escrow had been revoked',
     meaning:
-      'The first attempt of this command spent escrow that other regions revoked, because this region was unreachable or declared destroyed. The change of the counter has no effect in any region, and never will.',
+      'The first attempt of this command spent escrow that other regions revoked, because its region was unreachable for longer than the escrow lease. The change of the counter has no effect in any region, and never will.',
     whatToDo: 'Read the entity, decide again, and write with a new mutation id.',
   },
   mutation_id_of_other_region: {

@@ -294,7 +294,7 @@ export const revokeEscrowRequest = z
       .meta({ description: 'The region that loses its escrow to the region that receives this request' }),
     databaseIsDestroyed: z.literal(true).meta({
       description:
-        'Confirms that the database of that region is destroyed. Counter changes that it still acknowledges have no effect anywhere',
+        'Confirms that the database of that region is destroyed. All other regions must have removed the region before',
     }),
     dryRun,
   })

@@ -34,3 +34,17 @@ export function returnTo(world: MemoryWorld, snapshot: MemoryDatabase, next = 2)
   const earlier = Array.from({ length: next - 1 }, (_, index) => `${region}~${index + 1}`);
   return world.restore(region, snapshot.withActor(`${region}~${next}`, earlier));
 }
+
+/** What `atoll region remove` does. Resolves when each of the `remaining` regions continues without the `lost` one. */
+export async function removeIn(
+  world: MemoryWorld,
+  remaining: readonly string[],
+  lost: string,
+): Promise<void> {
+  for (const region of remaining) await world.run(world.region(region).removeRegion(lost, true, 15_000));
+  const shards = remaining.flatMap((region) => world.databases.get(region)?.shards ?? []);
+  await world.clock.until(
+    () => shards.every(({ actors }) => actors.removed.get(lost)?.isComplete === true),
+    `${lost} is removed`,
+  );
+}

@@ -53,19 +53,23 @@ export interface MemoryApiServer {
 /** Two regions with HTTP and gRPC servers on in-memory adapters and real time. Tests need no Postgres or Kafka. */
 export class MemoryApiServers {
   readonly links = new FixedLinks(5);
-  readonly clusters = new MemoryClusters({ regions, shards, clock: systemClock, links: this.links });
-  private readonly network = new MemoryNetwork({ regions, clock: systemClock, links: this.links });
+  readonly clusters: MemoryClusters;
+  private readonly network: MemoryNetwork;
   private readonly apiServers = new Map<string, MemoryApiServer>();
   /** Offset of the wall clocks of the processes to those of their databases. */
   wallAheadMillis = 0;
 
   private constructor(
+    private readonly regions: readonly string[],
     private readonly limits: Partial<Limits>,
     private readonly certificates?: TlsCertificates,
-  ) {}
+  ) {
+    this.clusters = new MemoryClusters({ regions, shards, clock: systemClock, links: this.links });
+    this.network = new MemoryNetwork({ regions, clock: systemClock, links: this.links });
+  }
 
   /**
-   * @param declarations per region; `apiDeclaration` for the others
+   * @param declarations per region; `apiDeclaration` for the others. A name besides us and eu adds a region.
    * @param limits that differ from the defaults
    * @param certificates for TLS in all regions
    */
@@ -75,8 +79,9 @@ export class MemoryApiServers {
     limits: Partial<Limits> = {},
     certificates?: TlsCertificates,
   ): Promise<MemoryApiServers> {
-    const servers = new MemoryApiServers(limits, certificates);
-    for (const region of regions) await servers.join(region, tokens, declarations[region] ?? apiDeclaration);
+    const all = [...new Set([...regions, ...Object.keys(declarations)])];
+    const servers = new MemoryApiServers(all, limits, certificates);
+    for (const region of all) await servers.join(region, tokens, declarations[region] ?? apiDeclaration);
     await Promise.all([...servers.apiServers.values()].map(({ process }) => process.start()));
     return servers;
   }
@@ -147,7 +152,7 @@ export class MemoryApiServers {
       service: process,
       types,
       region,
-      members: regions,
+      members: this.regions,
       quantiles: (name) => telemetry.quantiles(name),
       recentLag: telemetry.recentLag,
       report,
@@ -216,7 +221,7 @@ export class MemoryApiServers {
         processId: `${region}-1`,
         address,
         types,
-        members: regions,
+        members: this.regions,
         limits: { ...limitsDefault, ...this.limits },
         timing: timingDefault,
       },

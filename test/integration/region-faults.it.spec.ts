@@ -4,6 +4,7 @@ import {
   awaitConvergence,
   handOver,
   readTopology,
+  removeRegion,
   revokeEscrow,
   type RegionClient,
 } from '@atoll/client/admin';
@@ -137,8 +138,12 @@ it('serves without a region that led strong shards and had units, when the setti
   expect(strong.value).toMatchObject({ capturedBy: 'till' });
   const spend = (): Promise<unknown> => change('us', 'stock', { field: 'units', op: 'spend', by: 30 });
   await expect(spend()).rejects.toThrow(/atoll escrow revoke --from eu/);
-  await expect(revokeEscrow(at('us'), { from: 'eu', dryRun: false })).resolves.toMatchObject({
-    counters: [{ done: true }],
-  });
+  const revoke = () => revokeEscrow(at('us'), { from: 'eu', dryRun: false });
+  await expect(revoke()).rejects.toThrow(/atoll region remove eu/);
+  await vi.waitFor(async () => {
+    const removals = ['us', 'ap'].map((region) => removeRegion(at(region), { region: 'eu', dryRun: false }));
+    expect(await Promise.all(removals)).toMatchObject([{ state: 'removed' }, { state: 'removed' }]);
+  }, patient);
+  await vi.waitFor(async () => expect((await revoke()).found).toBe(0), patient);
   await spend();
 });

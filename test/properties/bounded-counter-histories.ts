@@ -325,6 +325,8 @@ class HistoryRun {
       members: regionNames,
       // The bounds do not depend on leases, which only protect acknowledged changes from being discarded.
       hasRecentMajority: () => true,
+      // Nor on removals. Stored logs can have revocations of regions that were not removed.
+      isRemoved: () => true,
       actorOf: (name: string) => this.regions.find(({ actor }) => regionOf(actor) === name)?.actor,
     };
     const command = {

@@ -36,7 +36,7 @@ export function addEscrowCommands(program: Command, invocation: Invocation): voi
       }),
     );
   addEndpointOptions(
-    escrow.command('revoke').description('take over the escrow of a region that is permanently lost'),
+    escrow.command('revoke').description('take over the escrow of a lost region, after atoll region remove'),
   )
     .requiredOption('--from <region>', 'the region that is lost')
     .requiredOption('--database-is-destroyed', 'confirms that the region and its database will never return')

@@ -176,7 +176,7 @@ export function drainEscrow(
   return region.post<EscrowOperationResult>('/v1/admin/escrow/drain', request);
 }
 
-/** Moves the escrow of the region `from` to `region`. The caller confirms that the database of `from` is destroyed. */
+/** Moves the escrow of the region `from` to `region`. All other regions must have removed `from` (`removeRegion`). */
 export function revokeEscrow(
   region: AdminClient,
   request: { readonly from: string; readonly dryRun: boolean },

@@ -89,6 +89,8 @@ export interface ClusterView {
   readonly isOriginRegion: boolean;
   /** The current actor of another region; `unknown` before its first heartbeat, `undefined` if it is no member. */
   readonly actorOf: (region: string) => Actor | 'unknown' | undefined;
+  /** True if an operator has removed the region, and this one has applied all events that are left of it (PROTOCOL §9). */
+  readonly isRemoved: (region: string) => boolean;
   /** The names of all regions. */
   readonly members: readonly string[];
   /**
@@ -103,6 +105,7 @@ export const noClusterView: ClusterView = {
   isStable: () => false,
   isOriginRegion: true,
   actorOf: () => undefined,
+  isRemoved: () => false,
   members: [],
   hasRecentMajority: () => false,
 };

@@ -33,6 +33,7 @@ export interface BatchContext {
   /** Records of mutation ids that were created up to this time may have been deleted. */
   readonly mutationHorizonMillis: number;
   readonly actorOf: ClusterView['actorOf'];
+  readonly isRemoved: ClusterView['isRemoved'];
   readonly members: ClusterView['members'];
   readonly hasRecentMajority: ClusterView['hasRecentMajority'];
   /** Whether an escrow transfer in this shard cannot be discarded any more, although it is not stable yet. */
@@ -49,13 +50,14 @@ export type UnstampedEvent = Omit<Event, 'time' | 'prev' | 'shard'>;
 
 /** What this region knows of the others, for a decision about escrow. */
 export function clusterViewOf(
-  { stable, isFirm, ownActor, actorOf, members, hasRecentMajority }: BatchContext,
+  { stable, isFirm, ownActor, actorOf, isRemoved, members, hasRecentMajority }: BatchContext,
   mutationId: string,
 ): ClusterView {
   return {
     isStable: (dot) => includes(stable, dot) || isFirm(dot),
     isOriginRegion: originOf(mutationId)?.region === regionOf(ownActor),
     actorOf,
+    isRemoved,
     members,
     hasRecentMajority,
   };

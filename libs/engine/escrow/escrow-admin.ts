@@ -1,4 +1,3 @@
-import { regionOf } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
@@ -10,11 +9,11 @@ import type { EntityRow } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { FieldOperation, EscrowHolding, EscrowOperationResult } from '../ports/service.js';
 import type { Response, Request } from '../protocol/messages.js';
-import { escrowFields, escrowOfRegion } from '../shard/escrow-fields.js';
+import { escrowFields, escrowOfRegion, isRemovalComplete } from '../shard/escrow-fields.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
-import { describeAlive } from './escrow-revocation.js';
+import { storedActorsOf } from '../shard/stored-actors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface EscrowAdminParts {
@@ -67,13 +66,13 @@ export class EscrowAdmin {
    * Revokes the escrow of a region whose database is destroyed, in favour of this one. The region may have been taken out of the
    * settings already.
    *
-   * @throws OperatingError invalid_request; precondition_failed if heartbeats of that region arrive
+   * @throws OperatingError invalid_request; precondition_failed if that region runs, or is not removed in all shards
    */
   async revoke(from: string, execute: boolean): Promise<EscrowOperationResult> {
-    if (!this.isOther(from) && !(await this.hasWritten(from))) throw notAnotherRegion(from);
+    if (!this.isOther(from) && !(await this.wasOther(from))) throw notAnotherRegion(from);
     const found = await this.findEscrow(from);
-    if (found.length > 0 && this.parts.peerTracker.isAlive(from))
-      throw new OperatingError('precondition_failed', describeAlive(from));
+    if (found.length > 0 && this.parts.peerTracker.isAlive(from)) throw regionIsAlive(from);
+    if (found.length > 0 && execute && !(await this.isRemoved(from))) throw regionIsNotRemoved(from);
     return this.forEach(
       found,
       { execute, message: `escrow of ${from} revoked` },
@@ -100,12 +99,14 @@ export class EscrowAdmin {
     return region !== log.identity.region && members.includes(region);
   }
 
-  /** Whether this region stores events of another one, which may no longer be configured. */
-  private async hasWritten(region: string): Promise<boolean> {
+  /** Whether the name is that of another region, which may no longer be configured. */
+  private async wasOther(region: string): Promise<boolean> {
     const { log } = this.context;
-    if (region === log.identity.region) return false;
-    const cursors = [...(await log.cursors()).values()].flat();
-    return cursors.some(({ actor }) => regionOf(actor) === region);
+    return region !== log.identity.region && (await storedActorsOf(log, region)).length > 0;
+  }
+
+  private async isRemoved(region: string): Promise<boolean> {
+    return (await this.context.log.owners()).every(({ actors }) => isRemovalComplete(actors, region));
   }
 
   private async forEach(
@@ -181,6 +182,20 @@ function escrowIn(type: EntityType, row: EntityRow, region: string): readonly Fo
 
 function notAnotherRegion(region: string): OperatingError {
   return new OperatingError('invalid_request', `'${region}' is not another region of this cluster`);
+}
+
+function regionIsAlive(region: string): OperatingError {
+  return new OperatingError(
+    'precondition_failed',
+    `region ${region} is alive: it sends heartbeats. To take over its units, run atoll escrow drain there. If its database is destroyed and the region is not to return, stop it first`,
+  );
+}
+
+function regionIsNotRemoved(region: string): OperatingError {
+  return new OperatingError(
+    'precondition_failed',
+    `region ${region} is not removed, so sales of it can still arrive. First run 'atoll region remove ${region} --apply' until all other regions continue without it`,
+  );
 }
 
 async function hasSucceeded(work: Promise<boolean>): Promise<boolean> {

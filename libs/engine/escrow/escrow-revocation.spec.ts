@@ -3,6 +3,7 @@ import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { removeIn } from '@atoll/simulation/world-steps.js';
 import type { FieldOperation, WriteOutcome } from '../ports/service.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 
@@ -97,6 +98,38 @@ describe('escrow with a lease', () => {
     await expect(change(world, 'us', { op: 'spend', by: 1 }, 500)).rejects.toMatchObject({
       code: 'insufficient_rights',
     });
+  });
+
+  it('INV-9: does not acknowledge a retry in a region that has voted, and then receives the first copy', async () => {
+    const world = await started();
+    const sale = { op: 'spend', by: 10, mutationId: world.newMutationId('us') };
+    world.links.isolate('us', ['eu', 'ap']);
+    await expect(change(world, 'us', sale, 400)).rejects.toMatchObject({ code: 'escrow_lapsed' });
+    const short = submit(world, 'eu', { op: 'spend', by: 50 }, 20_000);
+    await world.clock.until(() => world.storedOf('eu', 'ap', 'stock', 's') === 1, 'eu has the vote of ap');
+    // The link is cut while eu asks what ap stores. So the revocation does not reach ap, but the sale does.
+    world.links.delay('ap', 'eu', 600);
+    await world.clock.advance(2 * leaseMillis + 300);
+    world.links.cut('eu', 'ap');
+    await world.clock.until(() => world.storedOf('eu', 'eu', 'stock', 's') === 2, 'eu has revoked');
+    world.links.rejoin('us', ['ap']);
+    await world.clock.until(() => world.storedOf('ap', 'us', 'stock', 's') === 2, 'ap stores the sale');
+    await expect(change(world, 'ap', sale, 500)).rejects.toMatchObject({ code: 'escrow_lapsed' });
+    world.links.delay('ap', 'eu', 10);
+    world.links.healAll();
+    await world.run(short);
+    await world.converged();
+    await expect(change(world, 'ap', sale)).rejects.toMatchObject({ code: 'escrow_revoked' });
+  });
+
+  it('acknowledges a retry in another region that has the first copy, while its holder is silent', async () => {
+    const world = await started();
+    const sale = { op: 'spend', by: 10, mutationId: world.newMutationId('us') };
+    await change(world, 'us', sale);
+    await world.converged();
+    world.links.isolate('us', ['eu', 'ap']);
+    await world.clock.advance(5 * leaseMillis);
+    await expect(change(world, 'ap', sale)).resolves.toMatchObject({ replayed: true });
   });
 
   it('keeps the changes of its holder that a majority stores when it is revoked', async () => {
@@ -223,8 +256,9 @@ describe('escrow moved by an operator', () => {
   it('is revoked from a destroyed region if all other regions agree', async () => {
     const world = await filled();
     world.links.isolate('us', ['eu', 'ap']);
+    await world.clock.advance(silenceMillisMax + 1_000);
+    await removeIn(world, ['eu', 'ap'], 'us');
     world.links.isolate('ap', ['eu']);
-    await world.clock.advance(silenceMillisMax);
     const refused = await world.run(world.region('eu').revokeEscrow('us', true));
     expect(refused.counters).toMatchObject([{ done: false }]);
     world.links.rejoin('ap', ['eu']);
@@ -243,8 +277,9 @@ describe('escrow moved by an operator', () => {
     });
     world.links.isolate('us', ['eu']);
     await world.clock.advance(silenceMillisMax);
-    expect((await revoke()).counters, 'ap receives heartbeats').toMatchObject([{ done: false }]);
+    await expect(revoke(), 'ap receives heartbeats').rejects.toMatchObject({ code: 'precondition_failed' });
     world.links.rejoin('us', ['eu']);
+    await world.clock.advance(1_000);
     await on(world, 'us', 'spend', 50);
     await world.converged();
     expect(await value(world, 'eu')).toEqual({ value: 0, escrowHere: 0 });
@@ -254,11 +289,13 @@ describe('escrow moved by an operator', () => {
     const world = await filled();
     world.links.isolate('us', ['eu', 'ap']);
     await on(world, 'us', 'spend', 30);
-    await world.clock.advance(silenceMillisMax);
+    await world.clock.advance(silenceMillisMax + 1_000);
+    await removeIn(world, ['eu', 'ap'], 'us');
     await world.run(world.region('eu').revokeEscrow('us', true));
     await on(world, 'eu', 'spend', 50);
     world.links.rejoin('us', ['eu', 'ap']);
-    await world.converged();
-    for (const region of regions) expect(await value(world, region)).toEqual({ value: 0, escrowHere: 0 });
+    await world.clock.advance(10_000);
+    for (const region of ['eu', 'ap'])
+      expect(await value(world, region)).toEqual({ value: 0, escrowHere: 0 });
   });
 });

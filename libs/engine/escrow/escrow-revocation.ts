@@ -7,7 +7,7 @@ import {
   type Actor,
   type Dot,
 } from '@atoll/core/clocks/dot.js';
-import { seqOf } from '@atoll/core/clocks/version-vector.js';
+import { join, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { majorityOf } from '@atoll/core/sessions/acks.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -22,6 +22,7 @@ import type { WriteOutcome } from '../ports/service.js';
 import type { Response, Request } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { pendingRevocations, escrowLeaseMillis, escrowFields } from '../shard/escrow-fields.js';
+import { storedVector } from '../shard/shard-state.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -30,7 +31,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface EscrowRevocationParts {
   readonly requests: PeerRequests;
   readonly workQueue: WorkQueue;
-  readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'isAlive'>;
+  readonly peerTracker: Pick<PeerTracker, 'silentMillis'>;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchEvent'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
@@ -42,7 +43,7 @@ export interface RevocationTarget {
   readonly shard: number;
   /** A database of the region that loses its escrow. */
   readonly holder: Actor;
-  /** True if an operator stated that the holder's database is destroyed. */
+  /** True if an operator has removed the holder's region. False if the holder's lease has lapsed. */
   readonly isHolderLost: boolean;
 }
 
@@ -112,8 +113,10 @@ export class EscrowRevocation {
     try {
       proposal = await this.propose(type, target);
       await this.collectVotes(type, target, proposal);
-      await this.waitForLeaseEnd(type, target);
-      await this.applyStoredEvents(type, target);
+      if (!isHolderLost) {
+        await this.waitForLeaseEnd(type, holder);
+        await this.applyStoredEvents(target);
+      }
       await this.submit(target.entity, { op: 'revoke', proposal: formatDot(proposal, target.shard) });
       telemetry.count('escrow_revocations_total', { from: regionOf(holder) });
       telemetry.log('warn', 'escrow revoked', details);
@@ -165,50 +168,47 @@ export class EscrowRevocation {
   }
 
   /** After the votes no region renews the holder's lease. @throws RevocationFailed if the holder is back */
-  private async waitForLeaseEnd(type: EntityType, { holder, isHolderLost }: RevocationTarget): Promise<void> {
+  private async waitForLeaseEnd(type: EntityType, holder: Actor): Promise<void> {
     const { clock } = this.context;
-    const leaseMillis = escrowLeaseMillis(type);
-    if (leaseMillis === undefined) return;
-    const endMillis = clock.monotonicMillis() + leasesWaited * leaseMillis;
+    const endMillis = clock.monotonicMillis() + leasesWaited * (escrowLeaseMillis(type) ?? Infinity);
     await this.waitUntil(() => clock.monotonicMillis() >= endMillis, {
-      mayContinue: () => isHolderLost || this.hasLapsed(type.name, regionOf(holder)),
+      mayContinue: () => this.hasLapsed(type.name, regionOf(holder)),
     });
   }
 
   /**
-   * Applies all events of the holder that may have been acknowledged. With a lease a majority stores each of them, so a
-   * majority is asked; without one, all other regions are.
+   * Applies all events of the holder's region that may have been acknowledged, also those of its earlier databases.
    *
    * @throws RevocationFailed
    */
-  private async applyStoredEvents(type: EntityType, { shard, holder }: RevocationTarget): Promise<void> {
-    const { members } = this.context;
+  private async applyStoredEvents({ shard, holder }: RevocationTarget): Promise<void> {
     const { workQueue, antiEntropy } = this.parts;
-    const isLeased = escrowLeaseMillis(type) !== undefined;
-    const seq = await this.highestStoredSeq(shard, holder, isLeased ? majorityOf(members.length) - 1 : 'all');
-    antiEntropy.fetchEvent(shard, { actor: holder, seq });
-    const isApplied = (): boolean => (workQueue.stateOf(shard)?.cursors.get(holder)?.applied ?? 0) >= seq;
+    const stored = await this.storedByMajority(shard, regionOf(holder));
+    const heads = [...stored].filter(([actor]) => sameRegion(actor, holder));
+    for (const [actor, seq] of heads) antiEntropy.fetchEvent(shard, { actor, seq });
+    const isApplied = (): boolean =>
+      heads.every(([actor, seq]) => (workQueue.stateOf(shard)?.cursors.get(actor)?.applied ?? 0) >= seq);
     await this.waitUntil(isApplied, { millisMax: arrivalMillisMax });
   }
 
-  /** @param responses how many other regions have to respond */
-  private async highestStoredSeq(shard: number, holder: Actor, responses: number | 'all'): Promise<number> {
-    const { peers } = this.context;
-    const { workQueue } = this.parts;
-    const seqs: number[] = [];
-    const others = peers.regions.filter((region) => region !== regionOf(holder));
-    const needed = responses === 'all' ? others.length : responses;
+  /** The events that any region of a majority stores. @throws RevocationFailed if too few respond */
+  private async storedByMajority(shard: number, without: string): Promise<VersionVector> {
+    const { peers, members } = this.context;
+    const responses: VersionVector[] = [];
+    const others = peers.regions.filter((region) => region !== without);
     await Promise.all(
       others.map((region) =>
         this.ignoreFailure(async () => {
-          const { stored } = await peers.cursors(region, shard, requestMillisMax);
-          seqs.push(seqOf(stored, holder));
+          responses.push((await peers.cursors(region, shard, requestMillisMax)).stored);
         }),
       ),
     );
-    if (seqs.length < needed)
-      throw new RevocationFailed(`${seqs.length} other regions responded, ${needed} are needed`);
-    return Math.max(workQueue.stateOf(shard)?.cursors.get(holder)?.stored ?? 0, ...seqs);
+    const needed = majorityOf(members.length) - 1;
+    if (responses.length < needed)
+      throw new RevocationFailed(`${responses.length} other regions responded, ${needed} are needed`);
+    const state = this.parts.workQueue.stateOf(shard);
+    if (state === undefined) throw new RevocationFailed('another process owns the shard now');
+    return responses.reduce(join, storedVector(state));
   }
 
   /** Votes for the proposal of another region. @throws OperatingError if this region does not agree */
@@ -220,8 +220,6 @@ export class EscrowRevocation {
       throw new OperatingError('invalid_request', 'a vote needs the dot of a proposal');
     if (!isHolderLost && !this.hasLapsed(type, regionOf(holder)))
       throw new OperatingError('precondition_failed', `this region is in contact with ${regionOf(holder)}`);
-    if (isHolderLost && this.parts.peerTracker.isAlive(regionOf(holder)))
-      throw new OperatingError('precondition_failed', describeAlive(regionOf(holder)));
     this.parts.antiEntropy.fetchEvent(shard, proposal);
     await this.yieldTo(regionOf(proposal.actor), entity, shard);
     const { dot } = await this.submit(entity, { op: 'vote', proposal: request.proposal });
@@ -318,11 +316,6 @@ export class EscrowRevocation {
   private stateOf(entity: EntityRef): Promise<EntityState> {
     return this.parts.entities.stateOf(entity);
   }
-}
-
-/** Why an operator cannot revoke the escrow of a region that runs. */
-export function describeAlive(region: string): string {
-  return `region ${region} is alive: it sends heartbeats. To take over its units, run atoll escrow drain there. If its database is destroyed and the region is not to return, stop it first`;
 }
 
 function isExpected(error: unknown): error is Error {

@@ -1,5 +1,6 @@
 import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -249,14 +250,19 @@ export class EscrowTransfers {
 
   /**
    * Refuses to grant escrow that commands of this region wait for. If both regions need it, the one with the lower name
-   * gets it, so that it is not transferred back and forth.
+   * gets it, so that it is not transferred back and forth. A database that was removed or replaced gets none: no other
+   * region would store its sales.
    *
    * @throws OperatingError insufficient_rights
    */
   checkGrant(shard: number, { entity, operations }: Command): void {
     if (this.fieldsOf(entity).length === 0) return;
     for (const { field, op, to, of } of operations) {
-      if (op !== 'grant' || regionOf(String(to)) < this.context.identity.region) continue;
+      if (op !== 'grant') continue;
+      const actors = this.parts.workQueue.stateOf(shard)?.actors;
+      if (actors && isReplaced(actors, String(to)))
+        throw new OperatingError('insufficient_rights', 'the database that asks was removed or replaced');
+      if (regionOf(String(to)) < this.context.identity.region) continue;
       const side = of === 'increment' ? 'increment' : 'spend';
       const shortage = this.shortages.get(wantedKey({ entity, shard, field, side }));
       if (shortage !== undefined && shortage.needs.size > 0)
@@ -454,7 +460,7 @@ function describeResults({ results }: Shortage, { closed }: EscrowSupply): strin
   const responses = [...results].map(([region, result]) => `${region} ${result}`).join(', ');
   const advice = closed.map(
     ({ region, balance }) =>
-      ` ${region} still holds ${balance}, but is not in the settings. If it was closed for good, run 'atoll escrow revoke --from ${region}'.`,
+      ` ${region} still holds ${balance}, but is not in the settings. If it was closed for good, run 'atoll region remove ${region}', and then 'atoll escrow revoke --from ${region}'.`,
   );
   return (responses === '' ? '' : ` Responses to requests for escrow: ${responses}.`) + advice.join('');
 }

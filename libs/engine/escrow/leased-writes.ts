@@ -1,4 +1,5 @@
-import type { Dot } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import { majorityOf } from '@atoll/core/sessions/acks.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AckTracker } from '../replication/acks.js';
@@ -60,7 +61,7 @@ export class LeasedWrites {
     { dot, replayed }: { readonly dot: Dot; readonly replayed: boolean },
     deadlineMillis: number,
   ): Promise<void> {
-    const { clock, progress, userTypes: types, members } = this.context;
+    const { clock, progress, userTypes: types, members, identity } = this.context;
     const { ackTracker, escrowKnowledge, entities } = this.parts;
     const type = types.get(entity.type);
     const leaseMillis = escrowLeaseMillis(type);
@@ -74,11 +75,13 @@ export class LeasedWrites {
       const freshSince = escrowKnowledge.freshSince(shard);
       const state = await entities.stateOf(entity);
       if (isDiscarded(type, state, dot)) throw escrowRevoked();
-      // A region that has voted for a revocation does not renew the lease.
-      const voters = revocationVoters(type, state, this.context.identity.actor);
+      // A region that has voted for a revocation does not renew the lease. A retry can find the event of another region:
+      // then the votes against that region count, also the vote of this one.
+      const voters = revocationVoters(type, state, dot.actor);
+      const mayRenew = includes(state.seen, dot) && !voters.includes(identity.region);
       const now = clock.monotonicMillis();
-      if (now < escrowKnowledge.leaseUntil(freshSince, leaseMillis, voters)) return;
-      if (now >= deadlineMillis) throw mayBeDiscarded('the escrow lease of this region is over');
+      if (mayRenew && now < escrowKnowledge.leaseUntil(freshSince, leaseMillis, voters)) return;
+      if (now >= deadlineMillis) throw mayBeDiscarded(`the escrow lease of ${regionOf(dot.actor)} is over`);
       await progress.next(Math.min(deadlineMillis - now, pollMillis));
     }
   }

@@ -22,7 +22,8 @@ import { hasUnreadable } from './readable-history.js';
 import type { ShardWork } from './take-batch.js';
 import { partsOf } from '../shard/prepared-command.js';
 import { eventsOf, type Work } from './work-items.js';
-import type { ShardState } from '../shard/shard-state.js';
+import { isRemovalComplete } from '../shard/escrow-fields.js';
+import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -133,6 +134,7 @@ export class BatchLoader {
         const known = knowledge.actorOf(region);
         return known && (shard.actors.successions.get(region)?.actor ?? known);
       },
+      isRemoved: (region) => isRemovalComplete(shard.actors, region) && hasAppliedAllOf(shard, region),
       members: this.context.members,
       isFirm: (dot) => knowledge.escrow.isFirm(shard.shard, dot),
       lastSeqs: shard.actors.lastSeqs,

@@ -11,6 +11,7 @@ import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
+import { storedActorsOf } from '../shard/stored-actors.js';
 import type { ConsensusRpc } from '../consensus/consensus-rpc.js';
 import type { ShardRemovals } from './shard-removals.js';
 
@@ -63,7 +64,9 @@ export class Removals {
     { apply, waitMillis }: { apply: boolean; waitMillis: number },
   ): Promise<RemovalReport> {
     const { clock, log, peers } = this.context;
-    if (!peers.regions.includes(region))
+    const actors = await this.actorsOf(region);
+    // A region that the settings do not name any more can still be removed, so that its escrow can be revoked.
+    if (region === log.identity.region || (!peers.regions.includes(region) && actors.length === 0))
       throw new OperatingError('invalid_request', `'${region}' is not another region of this cluster`);
     const { peerTracker } = this.parts;
     const isRunning = peerTracker.isAlive(region);
@@ -79,7 +82,6 @@ export class Removals {
         `this process has just started, and does not know yet whether region '${region}' runs; try again`,
       );
     const deadlineMillis = clock.monotonicMillis() + waitMillis;
-    const actors = await this.actorsOf(region);
     const open = new Set(apply ? Array.from({ length: log.identity.shards }, (_, shard) => shard) : []);
     while (open.size > 0) {
       for (const shard of open) {
@@ -106,7 +108,7 @@ export class Removals {
   }
 
   private async actorsOf(region: string): Promise<readonly Actor[]> {
-    const stored = [...(await this.context.log.cursors()).values()].flat().map(({ actor }) => actor);
+    const stored = await storedActorsOf(this.context.log, region);
     const last = this.parts.peerTracker.actorOf(region) ?? 'unknown';
     return [...new Set([...stored, last])].filter((actor) => regionOf(actor) === region);
   }

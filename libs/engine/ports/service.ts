@@ -510,8 +510,9 @@ export interface RegionService {
   /** Transfers all escrow of this region to another one, before this region is taken down. */
   drainEscrow(to: string, execute: boolean): Promise<EscrowOperationResult>;
   /**
-   * Takes over the escrow of a region whose database is destroyed, as the operator confirms by this call
-   * (PROTOCOL §8).
+   * Takes over the escrow of a region whose database is destroyed (PROTOCOL §8).
+   *
+   * @throws OperatingError precondition_failed unless that region is removed
    */
   revokeEscrow(from: string, execute: boolean): Promise<EscrowOperationResult>;
   /** Strong events that a new leader excluded. They are kept for operators. */

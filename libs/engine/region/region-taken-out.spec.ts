@@ -3,6 +3,8 @@ import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
+import { removeIn } from '@atoll/simulation/world-steps.js';
+import { silenceMillisMax } from '../replication/peer-tracker.js';
 import type { FieldOperation, MembershipChangeResult, WriteOutcome } from '../ports/service.js';
 
 const stock: EntityType = {
@@ -66,13 +68,17 @@ describe('a region that was taken out of the settings', () => {
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(1_000);
 
-    await expect(world.run(world.region('us').revokeEscrow('eu', true))).resolves.toMatchObject({
+    const revoke = () => world.run(world.region('us').revokeEscrow('eu', true));
+    await expect(revoke()).rejects.toMatchObject({ code: 'precondition_failed' });
+    await world.clock.advance(silenceMillisMax);
+    await removeIn(world, ['us', 'ap'], 'eu');
+    await expect(revoke()).resolves.toMatchObject({
       counters: [{ actor: 'eu~1', spend: 30, done: true }],
     });
     await change(world, 'us', 'stock', { field: 'units', op: 'spend', by: 35 });
     await world.converged();
     expect(await unitsIn(world, 'ap')).toEqual({ value: 0, escrowHere: 0 });
-    expect(await world.run(world.region('us').revokeEscrow('eu', true))).toMatchObject({ found: 0 });
+    expect(await revoke()).toMatchObject({ found: 0 });
   });
 
   it('also loses units that came with an idempotency key of a client', async () => {
@@ -83,7 +89,8 @@ describe('a region that was taken out of the settings', () => {
     await world.run(world.region('eu').submit({ ...command, mutationId: 'restock 17' }, options));
     await world.converged();
     await world.takeOut('eu');
-    await world.clock.advance(1_000);
+    await world.clock.advance(silenceMillisMax);
+    await removeIn(world, ['us', 'ap'], 'eu');
     await world.run(world.region('us').revokeEscrow('eu', true));
     await change(world, 'us', 'stock', { field: 'units', op: 'spend', by: 30 });
     expect(await unitsIn(world, 'us')).toMatchObject({ value: 0 });

@@ -1,5 +1,6 @@
 import type { EntityTypes, EntityType } from '@atoll/core/entity/entity-type.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
+import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { Command } from '../ports/service.js';
 import { regionOf, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { canonicalDotOf } from '@atoll/core/crdt/duplicates.js';
@@ -52,6 +53,11 @@ export function pendingRevocations(type: EntityType, state: EntityState): readon
   for (const { revocations } of escrowIn(type, state))
     if (revocations.pending.length > 0) return revocations.pending;
   return [];
+}
+
+/** Whether a shard stores all events of a region that it ever will. Only then may an operator revoke its escrow (ADR 0012). */
+export function isRemovalComplete({ removed }: ShardActors, region: string): boolean {
+  return removed.get(region)?.isComplete === true;
 }
 
 /** Regions that have voted to revoke the actor's escrow. */

@@ -1,4 +1,4 @@
-import type { Actor } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import type { HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { type VersionVector, covers, seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
@@ -138,6 +138,13 @@ export function withLostEvents(vector: VersionVector, { lastSeqs }: ShardActors)
 /** Covers an event if everything up to it is applied, or quarantined until an operator acts. */
 export function settledVector(shard: ShardState): VersionVector {
   return storedBelow(shard, ({ lowestUnsettled }) => lowestUnsettled);
+}
+
+/** Whether all stored events of a region are applied, of each of its databases. */
+export function hasAppliedAllOf({ cursors }: ShardState, region: string): boolean {
+  return [...cursors].every(
+    ([actor, { stored, applied }]) => regionOf(actor) !== region || applied >= stored,
+  );
 }
 
 function storedBelow(shard: ShardState, firstOf: (unapplied: UnappliedSeqs) => number): VersionVector {

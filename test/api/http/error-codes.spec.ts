@@ -16,7 +16,6 @@ import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers
 const tokens = [{ role: 'read', name: 'reader', token: 'the-token-of-a-reader-only' }] as const;
 const payment = entity({ fields: { state: counter() }, consistency: 'strong' });
 const ticket = entity({ fields: { left: boundedCounter({ min: 0, escrowLease: { millis: 1_000 } }) } });
-const pool = entity({ fields: { left: boundedCounter({ min: 0 }) } });
 const account = entity({
   fields: { balance: counter() },
   consistency: 'strong',
@@ -24,7 +23,7 @@ const account = entity({
 });
 const bench = entity({ fields: { left: counter() } });
 const carts = defineAtoll({
-  entities: { ...apiDeclaration.entities, payment, ticket, pool, account, bench },
+  entities: { ...apiDeclaration.entities, payment, ticket, account, bench },
 });
 const notes = custom({
   name: 'notes',
@@ -41,7 +40,6 @@ const otherCarts = defineAtoll({
     cart: entity({ fields: { ...apiDeclaration.entities.cart.fields, notes, best: minRegister() } }),
     payment,
     ticket,
-    pool,
     account,
   },
 });
@@ -50,9 +48,7 @@ let apiServers: MemoryApiServers;
 let guarded: MemoryApiServers;
 const base = { us: '', eu: '', guarded: '' };
 beforeAll(async () => {
-  // Units stay in the region that added them, so that it is known what a revocation moves.
-  const limits = { escrowSharesMax: 0 };
-  apiServers = await MemoryApiServers.started([], { us: carts, eu: otherCarts }, limits);
+  apiServers = await MemoryApiServers.started([], { us: carts, eu: otherCarts });
   guarded = await MemoryApiServers.started(tokens);
   for (const region of ['us', 'eu'] as const) base[region] = (await apiServers.listen(region)).base;
   base.guarded = (await guarded.listen('us')).base;
@@ -231,30 +227,31 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   mutation_id_of_other_region: () =>
     counted(base.us, 'ticket', { op: 'increment', by: 1 }, { 'idempotency-key': newMutationId('eu') }),
   async escrow_revoked() {
-    // eu is disconnected, not destroyed. What it sells afterwards is discarded.
-    await counted(
-      base.eu,
-      'pool',
-      { op: 'increment', by: 5 },
-      { 'atoll-acks': 'all', 'atoll-max-wait': '8000' },
-    );
-    apiServers.cut();
-    const key = { 'idempotency-key': newMutationId('eu') };
-    expect((await counted(base.eu, 'pool', { op: 'spend', by: 2 }, key)).status).toBe(200);
-    const request = { from: 'eu', databaseIsDestroyed: true, dryRun: false };
-    const revoke = { url: '/v1/admin/escrow/revoke', body: JSON.stringify(request) };
-    const revoked = { applied: true, counters: [{ id: 'one', spend: 5, done: true }] };
-    // It is refused while heartbeats arrive.
-    await expect.poll(async () => (await send(base.us, revoke)).body).toMatchObject(revoked);
-    apiServers.heal();
-    return vi.waitFor(
-      async () => {
-        const response = await counted(base.eu, 'pool', { op: 'spend', by: 2 }, key);
-        expect(response.status).toBe(409);
-        return response;
-      },
-      { timeout: apiServerStartMillisMax },
-    );
+    // Two regions cannot revoke by lease.
+    const servers = await MemoryApiServers.started([], { us: carts, eu: carts, ap: carts });
+    try {
+      const [us, eu] = [(await servers.listen('us')).base, (await servers.listen('eu')).base];
+      const patient = { 'atoll-max-wait': '30000' };
+      const sell = (key: string, headers: Record<string, string>) =>
+        counted(eu, 'ticket', { op: 'spend', by: 2 }, { ...headers, 'idempotency-key': key });
+      // eu stores a sale that no other region receives. On a busy machine its lease can end before that.
+      const key = await vi.waitFor(
+        async () => {
+          servers.links.healAll();
+          await counted(eu, 'ticket', { op: 'increment', by: 5 }, { ...patient, 'atoll-acks': 'all' });
+          servers.links.isolate('eu', ['us', 'ap']);
+          const key = newMutationId('eu');
+          expect((await sell(key, { 'atoll-max-wait': '300' })).body.detail).toContain('is stored');
+          return key;
+        },
+        { timeout: apiServerStartMillisMax },
+      );
+      expect((await counted(us, 'ticket', { op: 'spend', by: 5 }, patient)).status).toBe(200);
+      servers.links.healAll();
+      return await sell(key, patient);
+    } finally {
+      await servers.stop();
+    }
   },
   async clock_out_of_bounds() {
     apiServers.wallAheadMillis = 3_600_000;

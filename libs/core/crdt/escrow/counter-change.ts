@@ -34,7 +34,7 @@ export type CounterAction =
  * - `withdraw`: ends the revocation without effect.
  */
 export type RevocationAction =
-  /** `isHolderLost`: an operator stated that the holder's database is destroyed. Then all other regions must vote. */
+  /** `isHolderLost`: an operator has asked for the revocation; otherwise the holder's lease has lapsed. */
   | { readonly kind: 'propose'; readonly holder: Actor; readonly isHolderLost: boolean }
   | { readonly kind: 'vote'; readonly proposal: Dot }
   | { readonly kind: 'withdraw'; readonly proposal: Dot }

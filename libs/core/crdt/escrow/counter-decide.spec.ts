@@ -15,6 +15,7 @@ const cluster: ClusterView = {
   isStable: () => true,
   isOriginRegion: true,
   actorOf: () => undefined,
+  isRemoved: () => true,
   members: ['us', 'eu'],
   hasRecentMajority: () => true,
 };

@@ -315,14 +315,28 @@ function whyLapsed(
 }
 
 function decideProposal(
-  { escrow, stamp }: Context,
+  { escrow, stamp, cluster }: Context,
   { holder: named, isHolderLost }: Operation,
 ): RevocationAction | Rejection {
   const successor = stamp.dot.actor;
   const holder = readActor(named);
   if (holder === undefined) return invalidValue('/holder', 'Expected an actor.');
   if (!mayVote(escrow.revocations, successor, { successor, holder })) return otherRevocation;
-  return { kind: 'propose', holder, isHolderLost: isHolderLost === true };
+  const proposal = { kind: 'propose', holder, isHolderLost: isHolderLost === true } as const;
+  return checkRemoval(cluster, proposal) ?? proposal;
+}
+
+/**
+ * Rejects the steps of an operator's revocation while an event of the holder can still arrive. That event could be the
+ * canonical copy of a sale that another region has acknowledged, and the revocation would discard the sale (INV-9).
+ */
+function checkRemoval(
+  cluster: ClusterView,
+  { holder, isHolderLost }: Pick<PendingRevocation, 'holder' | 'isHolderLost'>,
+): Rejection | undefined {
+  const region = regionOf(holder);
+  if (!isHolderLost || cluster.isRemoved(region)) return undefined;
+  return notYetStable(`Region '${region}' is not removed here, or some of its events are not applied.`);
 }
 
 function decideRevocationStep(
@@ -330,7 +344,7 @@ function decideRevocationStep(
   operation: Operation,
   op: 'vote' | 'withdraw' | 'revoke',
 ): RevocationAction | Rejection {
-  const { escrow, stamp } = context;
+  const { escrow, stamp, cluster } = context;
   const { actor } = stamp.dot;
   const id = operation.proposal;
   const proposal = typeof id === 'string' ? parseDot(id)?.dot : undefined;
@@ -343,10 +357,12 @@ function decideRevocationStep(
   }
   if (op === 'vote') {
     const wanted = { successor: proposal.actor, holder: revocation.holder, proposal };
-    return mayVote(escrow.revocations, actor, wanted) ? { kind: 'vote', proposal } : otherRevocation;
+    if (!mayVote(escrow.revocations, actor, wanted)) return otherRevocation;
+    return checkRemoval(cluster, revocation) ?? { kind: 'vote', proposal };
   }
   if (!sameRegion(proposal.actor, actor)) return precondition('Only the successor can end a revocation.');
-  return op === 'withdraw' ? { kind: 'withdraw', proposal } : decideRevoke(context, revocation);
+  if (op === 'withdraw') return { kind: 'withdraw', proposal };
+  return checkRemoval(cluster, revocation) ?? decideRevoke(context, revocation);
 }
 
 function decideRevoke(

@@ -12,9 +12,12 @@ import type { BoundedCounterChange, RevocationAction } from './counter-change.js
  *     successor: propose ──► other regions: vote ──► successor: revoke
  *                                                └─► successor: withdraw
  *
- * The holder may have used its escrow concurrently. Those events are discarded in every region, also in the holder's own. With
- * a lease, acknowledged changes are never discarded: a majority stores a change before it is acknowledged, and the successor
- * applies everything that a majority stores before it revokes (`libs/engine/escrow/escrow-revocation.ts`).
+ * Events of the holder that are concurrent with the revocation are discarded in every region, also in the holder's own. None
+ * of them was acknowledged (INV-9):
+ *
+ * - With a lease, a majority stores a change before it is acknowledged, and the successor applies everything that a majority
+ *   stores before it revokes (`libs/engine/escrow/escrow-revocation.ts`).
+ * - An operator revokes only the escrow of a removed region. The successor has applied all events that are left of it.
  */
 export interface PendingRevocation {
   /** The event that proposed the revocation. Its actor is the successor. */

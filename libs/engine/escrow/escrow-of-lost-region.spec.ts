@@ -1,0 +1,257 @@
+import { describe, expect, it } from 'vitest';
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { boundedCounter } from '@atoll/core/crdt/policies.js';
+import type { Operation } from '@atoll/core/crdt/policy.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { removeIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import type { WriteOutcome } from '../ports/service.js';
+import { silenceMillisMax } from '../replication/peer-tracker.js';
+
+const stock: EntityType = {
+  name: 'stock',
+  schemaVersion: 1,
+  onDelete: 'update-wins',
+  consistency: 'eventual',
+  fields: new Map([['units', { policy: boundedCounter({ min: 0 }) }]]),
+};
+const entity = { type: 'stock', id: 's' };
+const sale = { op: 'spend', by: 2 };
+
+/** Each region has 3 units, which stay there until another region needs them. */
+async function started(regions = ['eu', 'us', 'ap']): Promise<MemoryWorld> {
+  const types = new Map([['stock', stock]]);
+  const world = await MemoryWorld.started({ regions, types, shards: 2, limits: { escrowSharesMax: 0 } });
+  for (const region of regions) await change(world, region, { op: 'increment', by: 3 });
+  await world.converged();
+  await world.clock.advance(1_000);
+  return world;
+}
+
+function change(
+  world: MemoryWorld,
+  region: string,
+  operation: Operation,
+  more: { readonly mutationId?: string } = {},
+): Promise<WriteOutcome> {
+  const operations = [{ field: 'units', ...operation }];
+  const command = { entity, kind: 'update', operations, ...more } as const;
+  return world.run(world.region(region).submit(command, { maxWaitMillis: 2_000 }));
+}
+
+async function unitsIn(world: MemoryWorld, region: string): Promise<unknown> {
+  const { value } = await world.run(world.region(region).read(entity, { maxWaitMillis: 1_000 }));
+  return value?.['units'];
+}
+
+/** @returns whether the escrow was revoked */
+async function revoke(world: MemoryWorld, successor: string, holder = 'eu'): Promise<boolean> {
+  try {
+    const { counters } = await world.run(world.region(successor).revokeEscrow(holder, true));
+    return counters.some(({ done }) => done);
+  } catch (error) {
+    if (error instanceof OperatingError && error.code === 'precondition_failed') return false;
+    throw error;
+  }
+}
+
+/** Sells single units in each region until it refuses. @returns how many were sold */
+async function sellOut(world: MemoryWorld, regions: readonly string[]): Promise<number> {
+  let sold = 0;
+  for (const region of regions) {
+    try {
+      for (; ; sold += 1) await change(world, region, { op: 'spend', by: 1 });
+    } catch (error) {
+      expect(error).toMatchObject({ code: 'insufficient_rights' });
+    }
+  }
+  return sold;
+}
+
+/** eu is cut off, and executes a command that no other region receives. @returns its mutation id */
+async function executeAlone(
+  world: MemoryWorld,
+  operation: Operation,
+  others = ['us', 'ap'],
+): Promise<{ readonly mutationId: string }> {
+  world.links.isolate('eu', others);
+  const { mutationId } = await change(world, 'eu', operation);
+  await world.clock.advance(silenceMillisMax + 1_000);
+  return { mutationId };
+}
+
+const hasJoined = (world: MemoryWorld): Promise<void> =>
+  world.clock.until(() => world.region('eu').refusal === undefined, 'eu has joined');
+
+/** The Kafka cluster of eu still has the events of its destroyed database. */
+async function joinEmpty(world: MemoryWorld, others = ['us', 'ap']): Promise<void> {
+  await returnTo(world, world.emptyDatabase('eu'));
+  world.links.rejoin('eu', others);
+  await hasJoined(world);
+  await world.converged();
+}
+
+const retries = [
+  ['us', 'before'],
+  ['us', 'after'],
+  ['ap', 'before'],
+  ['ap', 'after'],
+] as const;
+
+describe.each(retries)(
+  'a sale of eu that is retried in %s %s us revokes the escrow of eu',
+  (region, when) => {
+    /** @returns whether the escrow was revoked */
+    async function retryAndRevoke(world: MemoryWorld, removal: () => Promise<unknown>): Promise<boolean> {
+      const command = await executeAlone(world, sale);
+      if (when === 'before') await change(world, region, sale, command);
+      await removal();
+      const isRevoked = await revoke(world, 'us');
+      if (when === 'after') await change(world, region, sale, command);
+      return isRevoked;
+    }
+
+    const returns: Record<string, (world: MemoryWorld) => Promise<void>> = {
+      'its Kafka': joinEmpty,
+      async 'a restored database'(world) {
+        await returnTo(world, snapshotOf(world, 'eu'));
+        world.links.rejoin('eu', ['us', 'ap']);
+        await hasJoined(world);
+      },
+      'a healed link': (world) => Promise.resolve(world.links.rejoin('eu', ['us', 'ap'])),
+    };
+
+    it.each(Object.entries(returns))(
+      'INV-9: counts once if eu is not removed, and the first copy returns through %s',
+      async (_way, comeBack) => {
+        const world = await started();
+        const isRevoked = await retryAndRevoke(world, () => Promise.resolve());
+        await comeBack(world);
+        await world.converged();
+        expect(sale.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
+        expect(isRevoked).toBe(false);
+      },
+    );
+
+    it.each(['us', 'ap'])('INV-9: counts once if only %s has removed eu', async (remover) => {
+      const world = await started();
+      const isRevoked = await retryAndRevoke(world, () =>
+        world.run(world.region(remover).removeRegion('eu', true, 15_000)),
+      );
+      await joinEmpty(world);
+      expect(sale.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
+      expect(isRevoked).toBe(false);
+    });
+
+    it('INV-9: counts once if eu is removed, also when it joins again and reads its Kafka', async () => {
+      const world = await started();
+      expect(await retryAndRevoke(world, () => removeIn(world, ['us', 'ap'], 'eu'))).toBe(true);
+      const sold = sale.by + (await sellOut(world, ['us', 'ap']));
+      expect(sold).toBe(9);
+      await joinEmpty(world);
+      expect(await sellOut(world, ['us', 'ap', 'eu'])).toBe(0);
+      for (const one of ['us', 'ap', 'eu']) expect(await unitsIn(world, one)).toMatchObject({ value: 0 });
+    });
+  },
+);
+
+describe('the escrow of a lost region', () => {
+  it('is listed before the removal, and the refusal names the command that removes the region', async () => {
+    const world = await started();
+    await executeAlone(world, sale);
+    const us = world.region('us');
+    expect(await world.run(us.revokeEscrow('eu', false))).toMatchObject({ counters: [{ spend: 3 }] });
+    await expect(world.run(us.revokeEscrow('eu', true))).rejects.toMatchObject({
+      code: 'precondition_failed',
+      message: expect.stringContaining('atoll region remove eu') as unknown,
+    });
+  });
+
+  it('INV-9: is revoked without a sale that only the Kafka of a third region had', async () => {
+    const world = await started();
+    world.links.isolate('eu', ['us']);
+    const resume = world.pauseDeliveries('ap');
+    world.links.isolate('ap', ['us']);
+    const { mutationId } = await change(world, 'eu', sale);
+    await world.clock.advance(100);
+    world.links.isolate('eu', ['ap']);
+    await change(world, 'us', sale, { mutationId });
+    world.links.rejoin('ap', ['us']);
+    await world.clock.advance(silenceMillisMax + 1_000);
+    expect(await revoke(world, 'us')).toBe(false);
+    resume();
+    await removeIn(world, ['us', 'ap'], 'eu');
+    const { counters } = await world.run(world.region('us').revokeEscrow('eu', true));
+    expect(counters).toMatchObject([{ spend: 1, done: true }]);
+    expect(sale.by + (await sellOut(world, ['us', 'ap']))).toBe(9);
+  });
+
+  it('INV-9: keeps a reservation that was retried in another region', async () => {
+    const world = await started();
+    const reserve = { op: 'reserve', by: 2, forMillis: 600_000 };
+    const { dot, shard } = await change(world, 'ap', reserve, await executeAlone(world, reserve));
+    expect(await revoke(world, 'us')).toBe(false);
+    await removeIn(world, ['us', 'ap'], 'eu');
+    expect(await revoke(world, 'us')).toBe(true);
+    await change(world, 'ap', { op: 'confirm', reservation: formatDot(dot, shard) });
+    await joinEmpty(world);
+    expect(reserve.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
+  });
+
+  it('includes the units of transfers that did not arrive, in both directions', async () => {
+    const world = await started();
+    await executeAlone(world, { op: 'transfer', to: 'ap', by: 2 });
+    await change(world, 'ap', { op: 'transfer', to: 'eu', by: 1 });
+    await removeIn(world, ['us', 'ap'], 'eu');
+    expect(await revoke(world, 'us')).toBe(true);
+    expect(await unitsIn(world, 'us')).toEqual({ value: 9, escrowHere: 7 });
+    await joinEmpty(world);
+    expect(await sellOut(world, ['ap', 'eu', 'us'])).toBe(9);
+  });
+
+  it('goes to one region if two revoke it at the same time', async () => {
+    const world = await started();
+    await executeAlone(world, sale);
+    await removeIn(world, ['us', 'ap'], 'eu');
+    const both = ['us', 'ap'].map((region) => world.region(region).revokeEscrow('eu', true));
+    const results = await world.run(Promise.all(both));
+    expect(results.flatMap(({ counters }) => counters).filter(({ done }) => done)).toHaveLength(1);
+    expect(await sellOut(world, ['us', 'ap'])).toBe(9);
+  });
+
+  it('INV-9: needs another removal after the region has joined again', async () => {
+    const world = await started();
+    await executeAlone(world, sale);
+    await removeIn(world, ['us', 'ap'], 'eu');
+    await joinEmpty(world);
+    await change(world, 'ap', sale, await executeAlone(world, sale));
+    const isRevoked = await revoke(world, 'us');
+    world.links.rejoin('eu', ['us', 'ap']);
+    await world.converged();
+    expect(sale.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
+    expect(isRevoked).toBe(false);
+  });
+
+  it('INV-9: takes no sale of a removed region that was only cut off', async () => {
+    const world = await started();
+    await change(world, 'ap', sale, await executeAlone(world, sale));
+    await removeIn(world, ['us', 'ap'], 'eu');
+    expect(await revoke(world, 'us')).toBe(true);
+    await change(world, 'eu', { op: 'spend', by: 1 });
+    world.links.rejoin('eu', ['us', 'ap']);
+    await world.clock.advance(10_000);
+    expect(sale.by + (await sellOut(world, ['us', 'ap']))).toBe(9);
+    expect(await unitsIn(world, 'us')).toMatchObject({ value: 0 });
+  });
+
+  it('INV-9: is revoked by the other one of two regions, after the removal', async () => {
+    const world = await started(['eu', 'us']);
+    await change(world, 'us', sale, await executeAlone(world, sale, ['us']));
+    expect(await revoke(world, 'us')).toBe(false);
+    await removeIn(world, ['us'], 'eu');
+    expect(await revoke(world, 'us')).toBe(true);
+    await joinEmpty(world, ['us']);
+    expect(sale.by + (await sellOut(world, ['us', 'eu']))).toBe(6);
+  });
+});
