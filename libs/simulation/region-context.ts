@@ -1,5 +1,4 @@
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
-import { ownProtocol, ProtocolVersions } from '@atoll/engine/declarations/protocol-versions.js';
 import type { RegionContext } from '@atoll/engine/runtime/region-context.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';
 import { ManualClock } from './manual-clock.js';
@@ -17,7 +16,6 @@ export function regionContext(given: Partial<RegionContext>): RegionContext {
     identity: { region: 'eu', actor: 'eu~1', shards: 1 },
     processId: 'eu-1',
     telemetry,
-    protocolVersions: new ProtocolVersions(ownProtocol, { clock, telemetry, region: 'eu' }),
     progress: new ProgressSignal(clock),
     limits: limitsDefault,
     timing: timingDefault,

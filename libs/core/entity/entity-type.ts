@@ -55,6 +55,12 @@ export function isDeclared({ fields }: EntityType): boolean {
 
 export type EntityTypes = ReadonlyMap<string, EntityType>;
 
+/** Whether any type is strong by its declaration. A type that is not may have been moved. */
+export function hasStrongType(types: EntityTypes): boolean {
+  for (const { consistency } of types.values()) if (consistency === 'strong') return true;
+  return false;
+}
+
 /**
  * Whether an update adds something. One that only takes something away creates no entity, and does not bring a deleted one back
  * (PROTOCOL §11).

@@ -12,19 +12,28 @@ import type { Receiver } from '../replication/receiver.js';
 import type { MissingRange, MissingRanges } from '../replication/missing-ranges.js';
 import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import type { HeartbeatSender } from './heartbeat-sender.js';
-import type { LostCommits } from '../lifecycle/lost-commits.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { ComparisonResults } from '../declarations/comparison-results.js';
+import type { ProtocolVersions } from '../declarations/protocol-versions.js';
+
+/** The part of `LostCommits` that compares the events of this region with what other regions store. */
+export interface OwnStreamCheck {
+  /** A region reports that it stores the events of this region up to `stored`. */
+  reported(region: string, state: ShardState, stored: number): void;
+}
 
 export interface AntiEntropyParts {
   readonly workQueue: WorkQueue;
   readonly receiver: Receiver;
   readonly agreement: PolicyAgreement;
+  readonly comparisonResults: Pick<ComparisonResults, 'isCompared'>;
+  readonly protocolVersions: ProtocolVersions;
   readonly heartbeatSender: HeartbeatSender;
   readonly staleness: Staleness;
   readonly clockGuard: Pick<ClockGuard, 'recordHeartbeat'>;
   readonly missing: MissingRanges;
   readonly peerTracker: PeerTracker;
-  readonly lostCommits: Pick<LostCommits, 'reported'>;
+  readonly lostCommits: OwnStreamCheck;
   /** Heartbeats are relayed to the owners of the shards that they report. */
   readonly owners: ShardOwners;
 }
@@ -202,8 +211,7 @@ export class AntiEntropy {
 
   /** Uses a heartbeat, unless its region runs an incompatible version. */
   private accept(heartbeat: Heartbeat): void {
-    const { protocolVersions } = this.context;
-    const { peerTracker, agreement } = this.parts;
+    const { peerTracker, agreement, protocolVersions } = this.parts;
     protocolVersions.heartbeatReceived(heartbeat);
     if (protocolVersions.refusalOf(heartbeat.region) !== undefined) return agreement.forget(heartbeat.region);
     peerTracker.received(heartbeat);
@@ -280,7 +288,7 @@ export class AntiEntropy {
 
   private async fetchLoop(): Promise<void> {
     const { timing, clock, transport, telemetry } = this.context;
-    const { agreement, missing } = this.parts;
+    const { agreement, comparisonResults, missing } = this.parts;
     while (!this.stopping) {
       agreement.checkTimeout(clock.monotonicMillis());
       await missing.changed.wait(clock, timing.gapFetchDelayMillis / 2);
@@ -300,7 +308,7 @@ export class AntiEntropy {
       });
       for (const range of due) {
         if (this.fetching.size >= fetchesMax) break;
-        if (agreement.isCompared(range.actor)) this.startFetch(range);
+        if (comparisonResults.isCompared(range.actor)) this.startFetch(range);
       }
     }
   }

@@ -1,14 +1,14 @@
+import type { Declarations } from '../declarations/build-declarations.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { AntiEntropy } from './anti-entropy.js';
+import type { Runnable } from '../runtime/runnable.js';
+import { AntiEntropy, type OwnStreamCheck } from './anti-entropy.js';
 import { DependencyWatch } from './dependency-watch.js';
 import { EscrowKnowledge } from './escrow-knowledge.js';
 import { HeartbeatSender } from './heartbeat-sender.js';
-import { LostCommits } from '../lifecycle/lost-commits.js';
-import { MutationLogCleaner } from '../history/mutation-log-cleaner.js';
-import type { PolicyAgreement } from '../declarations/policy-agreement.js';
+import { KnownCursors } from './known-cursors.js';
 import { RegionCursors } from './region-cursors.js';
 import { Staleness } from './staleness.js';
 
@@ -18,34 +18,39 @@ export type AntiEntropyComponents = ReturnType<typeof buildAntiEntropy>;
 export function buildAntiEntropy(
   context: RegionContext,
   {
-    owned: { workQueue, owners, horizon, clockGuard },
-    replication: { missing, peerTracker, proofs, receiver, stable },
-    agreement,
+    owned: { workQueue, owners, clockGuard },
+    replication: { missing, peerTracker, receiver },
+    declarations: { agreement, comparisonResults, knownTypes, protocolVersions },
+    lostCommits,
     links,
   }: {
     readonly owned: OwnedShards;
     readonly replication: Replication;
-    readonly agreement: PolicyAgreement;
+    readonly declarations: Declarations;
+    readonly lostCommits: OwnStreamCheck;
     readonly links: LinkDelays;
   },
 ) {
-  const cursors = new RegionCursors(context, { workQueue, missing, owners });
-  const staleness = new Staleness(context, { links, cursors });
-  cursors.onReading((reading) => staleness.readFromDatabase(reading));
+  const known = new KnownCursors(workQueue);
+  const staleness = new Staleness(context, { links, cursors: known });
+  const cursors = new RegionCursors(context, { workQueue, missing, owners, known, staleness });
   const heartbeatSender = new HeartbeatSender(context, {
     workQueue,
     cursors,
     staleness,
     agreement,
+    knownTypes,
+    protocolVersions,
     clockGuard,
     owners,
   });
-  const lostCommits = new LostCommits(context, { proofs });
   const antiEntropy = new AntiEntropy(context, {
     lostCommits,
     workQueue,
     receiver,
     agreement,
+    comparisonResults,
+    protocolVersions,
     heartbeatSender,
     staleness,
     clockGuard,
@@ -54,13 +59,13 @@ export function buildAntiEntropy(
     owners,
   });
   const dependencies = new DependencyWatch(context, { workQueue, cursors, antiEntropy });
-  return {
-    cursors,
-    staleness,
-    antiEntropy,
-    lostCommits,
-    dependencies,
-    mutationLogCleaner: new MutationLogCleaner(context, { workQueue, stable, horizon }),
-    escrowKnowledge: new EscrowKnowledge(context, { staleness }),
+  const escrowKnowledge = new EscrowKnowledge(context, { staleness });
+  const runnable: Runnable = {
+    start: () => antiEntropy.start(),
+    async stop() {
+      await antiEntropy.stop();
+      await dependencies.stop();
+    },
   };
+  return { cursors, staleness, antiEntropy, dependencies, escrowKnowledge, runnable };
 }

@@ -12,6 +12,7 @@ import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { regionContext } from '@atoll/simulation/region-context.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { HeartbeatSender, renewalsInRecord } from './heartbeat-sender.js';
+import { ownProtocol } from '../declarations/protocol-versions.js';
 
 function heartbeatOf(number: number): Heartbeat {
   return {
@@ -48,6 +49,8 @@ function slowHeartbeatSender(readingMillis: number) {
   });
   const heartbeatSender = new HeartbeatSender(context, {
     agreement: { comparisons: () => new Map() },
+    knownTypes: { hashOf: () => '' },
+    protocolVersions: { own: ownProtocol },
     clockGuard: { trustedMillis: () => undefined },
     owners: { renewals: 0 },
     workQueue: new WorkQueue(limitsDefault, clock),

@@ -15,6 +15,8 @@ import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import { signRenewals } from '../protocol/succession.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { KnownTypes } from '../declarations/known-types.js';
+import type { ProtocolVersions } from '../declarations/protocol-versions.js';
 
 export interface HeartbeatSenderParts {
   readonly workQueue: WorkQueue;
@@ -23,6 +25,8 @@ export interface HeartbeatSenderParts {
   readonly agreement: Pick<PolicyAgreement, 'comparisons'>;
   readonly clockGuard: Pick<ClockGuard, 'trustedMillis'>;
   readonly owners: Pick<ShardOwners, 'renewals'>;
+  readonly knownTypes: Pick<KnownTypes, 'hashOf'>;
+  readonly protocolVersions: Pick<ProtocolVersions, 'own'>;
 }
 
 /** Each new process of a region replaces the one that was silent for longest. */
@@ -82,8 +86,8 @@ export class HeartbeatSender {
 
   /** Collects the echoes before it reads the cursors. Receivers rely on this order. */
   private async createHeartbeat(): Promise<Heartbeat | undefined> {
-    const { log, userTypes, knownTypes, protocolVersions, processId: process } = this.context;
-    const { agreement, clockGuard } = this.parts;
+    const { log, userTypes, processId: process } = this.context;
+    const { agreement, clockGuard, knownTypes, protocolVersions } = this.parts;
     const echoes = this.echoes();
     const shards = await this.readOwnShards();
     if (!shards) return undefined;

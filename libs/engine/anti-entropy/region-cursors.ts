@@ -17,17 +17,15 @@ import type { RegionCursorRow } from '../ports/event-log.js';
 import { SingleFlight } from '../runtime/single-flight.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
-
-/** Committed cursors of all shards, read from the database after `beganMillis`. */
-export interface CursorReading {
-  readonly beganMillis: number;
-  readonly shards: ReadonlyMap<number, readonly RegionCursorRow[]>;
-}
+import type { CursorReading, KnownCursors } from './known-cursors.js';
+import type { Staleness } from './staleness.js';
 
 export interface RegionCursorsParts {
   readonly workQueue: WorkQueue;
   readonly missing: Pick<MissingRanges, 'request'>;
   readonly owners: Pick<ShardOwners, 'ownerOf'>;
+  readonly known: KnownCursors;
+  readonly staleness: Pick<Staleness, 'readFromDatabase'>;
 }
 
 /** `settled`: applied, or quarantined until an operator acts. */
@@ -48,26 +46,15 @@ const missingStateOf: Readonly<Record<Which, string>> = {
   applied: 'applied',
 };
 
-/**
- * Committed cursors of the whole region: from memory for owned shards, else as last read from the database.
- * Cursors only grow, so an old value is never too high.
- */
+/** Reads the committed cursors of the whole region, and waits until they advance. */
 export class RegionCursors {
-  private others: ReadonlyMap<number, readonly RegionCursorRow[]> = new Map();
   private readAtMillis = -Infinity;
   private readonly reads = new SingleFlight(() => this.read());
-
-  private readHandler: (reading: CursorReading) => void = () => undefined;
 
   constructor(
     private readonly context: RegionContext,
     private readonly parts: RegionCursorsParts,
   ) {}
-
-  /** Calls the handler after each read of the database. */
-  onReading(handler: (reading: CursorReading) => void): void {
-    this.readHandler = handler;
-  }
 
   /**
    * Reads the cursors of all shards from the database, starting after the call. Bounded and quorum reads and
@@ -82,16 +69,14 @@ export class RegionCursors {
 
   /** One cursor. */
   seqOf(shard: number, actor: Actor, which: 'stored' | 'applied'): number {
-    const state = this.parts.workQueue.stateOf(shard);
-    if (state) return state.cursors.get(actor)?.[which] ?? 0;
-    return this.others.get(shard)?.find((row) => row.actor === actor)?.[which] ?? 0;
+    return this.parts.known.seqOf(shard, actor, which);
   }
 
   /** Cursors of a shard: empty if unknown. */
   vector(shard: number, which: Which): VersionVector {
     const state = this.parts.workQueue.stateOf(shard);
     if (state) return ownedVector[which](state);
-    const rows = this.others.get(shard);
+    const rows = this.parts.known.lastRead.get(shard);
     const vector = rows ? vectorOf(rows, which) : emptyVector;
     const actors = which === 'causal' ? this.parts.owners.ownerOf(shard)?.actors : undefined;
     return actors ? withLostEvents(vector, actors) : vector;
@@ -166,9 +151,9 @@ export class RegionCursors {
     const beganMillis = clock.monotonicMillis();
     try {
       const shards = await log.cursors();
-      this.others = shards;
+      this.parts.known.lastRead = shards;
       const reading = { beganMillis, shards };
-      this.readHandler(reading);
+      this.parts.staleness.readFromDatabase(reading);
       return reading;
     } finally {
       this.readAtMillis = clock.monotonicMillis();

@@ -3,7 +3,7 @@ import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vect
 import { Freshness } from '@atoll/core/sessions/freshness.js';
 import type { Heartbeat } from '../ports/peers.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
-import type { CursorReading, RegionCursors } from './region-cursors.js';
+import type { CursorReading, KnownCursors } from './known-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 /** The cursor that staleness refers to. */
@@ -11,7 +11,7 @@ export type CursorKind = 'stored' | 'applied';
 
 export interface StalenessParts {
   readonly links: LinkDelays;
-  readonly cursors: Pick<RegionCursors, 'seqOf'>;
+  readonly cursors: KnownCursors;
 }
 
 /** Own heartbeats whose time of sending is remembered: about one minute. Older echoes are ignored. */

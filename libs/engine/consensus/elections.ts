@@ -11,6 +11,7 @@ import {
 import { positionOf, reaches, type Position } from '@atoll/core/consensus/strong-log.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import { serves, votes } from '@atoll/core/lifecycle/join-state.js';
+import { hasStrongType } from '@atoll/core/entity/entity-type.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { type ShardState, storedVector } from '../shard/shard-state.js';
@@ -125,7 +126,7 @@ export class Elections {
     const state = workQueue.stateOf(shard);
     const tracked = leaders.progressOf(shard);
     if (!state || !votes(state.joinState) || !tracked || tracked.isCampaigning) return;
-    if (!this.context.knownTypes.hasStrong && state.strong.isUnused) return;
+    if (!hasStrongType(this.context.userTypes) && state.strong.isUnused) return;
     const now = clock.monotonicMillis();
     const { latest } = memberships;
     const isOutdated = state.strong.consensus.promised.membership < latest.number;

@@ -22,6 +22,7 @@ import { decodeNotification, encodeNotification, type Notification } from '../pr
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { UndecidedEvent } from '../shard/strong-shard.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { ProtocolVersions } from '../declarations/protocol-versions.js';
 
 export interface LeaderTrackerParts {
   readonly processRequests: ProcessRequests;
@@ -29,6 +30,7 @@ export interface LeaderTrackerParts {
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
   readonly memberships: KnownMemberships;
   readonly owners: ShardOwners;
+  readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
 }
 
 /** Heartbeats that may be late or lost before another region counts as unreachable. */
@@ -67,7 +69,7 @@ export class LeaderTracker {
     private readonly parts: LeaderTrackerParts,
   ) {
     context.peers.onNotification((region, payload) => {
-      if (context.protocolVersions.refusalOf(region) !== undefined) return;
+      if (parts.protocolVersions.refusalOf(region) !== undefined) return;
       this.receive(region, decodeNotification(payload, context.hashing), true);
     });
   }

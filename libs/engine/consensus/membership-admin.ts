@@ -7,17 +7,18 @@ import {
 } from '@atoll/core/consensus/membership.js';
 import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import { membershipEntity, readMemberships, writeMemberships } from '@atoll/core/consensus/records.js';
+import { hasStrongType } from '@atoll/core/entity/entity-type.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { Command, MembershipChangeResult, ShardStatus, StrongMembers } from '../ports/service.js';
 import type { KnownMemberships, VersionedMemberships } from './known-memberships.js';
-import type { ConsensusRpc } from './consensus-rpc.js';
+import type { LeaderAdmin } from './leader-admin.js';
 import type { StrongReadRpc } from './strong-read-rpc.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface MembershipAdminParts {
   readonly memberships: KnownMemberships;
-  readonly consensusRpc: Pick<ConsensusRpc, 'statusOf' | 'campaignWithout'>;
+  readonly leaderAdmin: Pick<LeaderAdmin, 'statusOf' | 'campaignWithout'>;
   readonly strongReadRpc: Pick<StrongReadRpc, 'read'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
 }
@@ -56,7 +57,7 @@ export class MembershipAdmin {
     { dryRun, maxWaitMillis }: { readonly dryRun: boolean; readonly maxWaitMillis: number },
   ): Promise<MembershipChangeResult> {
     const { clock, members, progress, telemetry } = this.context;
-    const { memberships, consensusRpc } = this.parts;
+    const { memberships, leaderAdmin } = this.parts;
     // A region that was closed can still be a member.
     const isMember = memberships.all.some((known) => known.members.includes(change.region));
     if (!members.includes(change.region) && !(change.kind === 'remove' && isMember))
@@ -72,7 +73,7 @@ export class MembershipAdmin {
       if (planned.kind === 'same' || dryRun) return { before, after, isApplied: false };
       telemetry.log('warn', 'changing the members of strong shards', { ...change });
       if (change.kind === 'remove' && change.isStopped)
-        await consensusRpc.campaignWithout(memberships.systemShard, change.region);
+        await leaderAdmin.campaignWithout(memberships.systemShard, change.region);
       const [first, ...later] = known;
       const operations = [writeMemberships([first, ...later, after])];
       const command: Command = { entity: membershipEntity, kind: 'update', operations, ifMatch: [seen] };
@@ -95,7 +96,7 @@ export class MembershipAdmin {
    * @throws OperatingError precondition_failed
    */
   private async assertStrongLog(): Promise<void> {
-    if (this.context.knownTypes.hasStrong) return;
+    if (hasStrongType(this.context.userTypes)) return;
     const status = await this.statusOf(this.parts.memberships.systemShard);
     if (!status || !sameEpoch(status.promised, noEpoch)) return;
     throw new OperatingError(
@@ -131,7 +132,7 @@ export class MembershipAdmin {
 
   private async statusOf(shard: number): Promise<ShardStatus | undefined> {
     try {
-      return await this.parts.consensusRpc.statusOf(shard);
+      return await this.parts.leaderAdmin.statusOf(shard);
     } catch (error) {
       if (error instanceof OperatingError || error instanceof PeerUnavailable) return undefined;
       throw error;

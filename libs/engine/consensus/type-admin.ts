@@ -4,12 +4,12 @@ import { typeNamed } from '../shard/committed-entities.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { ShardMode, TypeMove, TypeMoveResult, TypeModes } from '../ports/service.js';
 import type { ModeResponse, ShardRequest } from '../protocol/messages.js';
-import type { ConsensusRpc } from './consensus-rpc.js';
+import type { RequestRouter } from '../protocol/request-router.js';
 import { assertMayBeStrong, type MoveRequest } from './type-mover.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface TypeAdminParts {
-  readonly consensusRpc: Pick<ConsensusRpc, 'sendToOwner'>;
+  readonly router: Pick<RequestRouter, 'sendToOwner'>;
 }
 
 interface StartedMove {
@@ -91,7 +91,7 @@ export class TypeAdmin {
     deadlineMillis: number,
   ): Promise<StartedMove> {
     const { clock, progress } = this.context;
-    const { consensusRpc } = this.parts;
+    const { router } = this.parts;
     let phase = before.mode === 'unknown' ? undefined : before.phase;
     for (;;) {
       let failure: ErrorCode = 'not_leader';
@@ -99,7 +99,7 @@ export class TypeAdmin {
         phase ??= (await this.requestMode({ kind: 'mode', shard, type }))?.phase;
         if (phase !== undefined) {
           const request = { kind: 'move', shard, type, to, phase, isAbort, mayForward: true } as const;
-          const now = await consensusRpc.sendToOwner(request);
+          const now = await router.sendToOwner(request);
           const isOutdated = now.kind === 'mode' && now.phase > phase && now.mode !== to;
           return isOutdated ? { phase, failure: 'precondition_failed' } : { phase };
         }
@@ -142,7 +142,7 @@ export class TypeAdmin {
 
   private async requestMode(request: ShardRequest): Promise<ModeResponse | undefined> {
     try {
-      const response = await this.parts.consensusRpc.sendToOwner(request);
+      const response = await this.parts.router.sendToOwner(request);
       return response.kind === 'mode' ? response : undefined;
     } catch (error) {
       if (error instanceof OperatingError || error instanceof PeerUnavailable) return undefined;

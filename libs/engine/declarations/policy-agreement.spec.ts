@@ -13,42 +13,57 @@ import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { KnownTypes } from './known-types.js';
 import { PolicyAgreement } from './policy-agreement.js';
+import { AppliedTypes } from './applied-types.js';
+import { ComparisonResults } from './comparison-results.js';
+import { describeTypes } from './declaration-handlers.js';
+import { ownProtocol, ProtocolVersions } from './protocol-versions.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const otherwise = appliedOtherwise(likes, 'likes');
 
-async function knownTypes(declared: EntityTypes): Promise<KnownTypes> {
+/** The types of one process. */
+interface ProcessTypes {
+  readonly knownTypes: KnownTypes;
+  readonly ofUsers: EntityTypes;
+}
+
+async function knownTypes(declared: EntityTypes): Promise<ProcessTypes> {
   const database = new MemoryDatabase({ region: 'us', actor: 'us~1', shards: 1, nowMillis: () => 0 });
-  const types = new KnownTypes(declared, {
+  const types = new AppliedTypes(declared);
+  const known = new KnownTypes({
+    types,
     log: new MemoryEventLog(database),
     hashing: testHashing,
     members: ['us', 'eu', 'ap'],
+    owners: { whileNoneOwned: (change) => change() },
+    onLearned: () => undefined,
   });
-  await types.start();
-  return types;
+  await known.start();
+  return { knownTypes: known, ofUsers: types.ofUsers };
 }
 
-const hashesOf = (types: KnownTypes): ReadonlyMap<string, string> =>
-  new Map([...types.ofUsers].map(([name, type]) => [name, types.hashOf(type)]));
+const hashesOf = (types: ProcessTypes): ReadonlyMap<string, string> =>
+  new Map([...types.ofUsers].map(([name, type]) => [name, types.knownTypes.hashOf(type)]));
 
 /** The view of region us on its peers eu and ap. They declare the types of `releases`. */
 async function agreement(releases: { readonly eu?: EntityTypes; readonly ap?: EntityTypes } = {}): Promise<{
   readonly known: PolicyAgreement;
+  readonly results: ComparisonResults;
   readonly compared: string[];
   readonly telemetry: MemoryTelemetry;
   /** A heartbeat of the region. Resolves when its types are compared. */
   readonly hear: (region: 'eu' | 'ap', comparisons?: ReadonlyMap<string, readonly string[]>) => Promise<void>;
   /** Names of types that were requested. */
   readonly requested: string[];
-  readonly own: KnownTypes;
+  readonly own: ProcessTypes;
   /** By region: the types of the process that sends heartbeats. */
-  readonly others: Record<'eu' | 'ap', KnownTypes>;
+  readonly others: Record<'eu' | 'ap', ProcessTypes>;
   /** Processes with another release, which respond to requests in place of those that send heartbeats. */
-  readonly responding: Map<string, KnownTypes>;
+  readonly responding: Map<string, ProcessTypes>;
 }> {
   const compared: string[] = [];
   const requested: string[] = [];
-  const responding = new Map<string, KnownTypes>();
+  const responding = new Map<string, ProcessTypes>();
   const telemetry = new MemoryTelemetry();
   const timing = { ...timingDefault, policyGraceMillis: 2_000 };
   const others = { eu: await knownTypes(releases.eu ?? likes), ap: await knownTypes(releases.ap ?? likes) };
@@ -58,14 +73,20 @@ async function agreement(releases: { readonly eu?: EntityTypes; readonly ap?: En
       const request = decodeRequest(payload, testHashing);
       const names = request.kind === 'types' ? request.names : [];
       requested.push(...names);
-      const types = (responding.get(region) ?? others[region]).describe(names, 1_000);
+      const types = describeTypes((responding.get(region) ?? others[region]).ofUsers, names, 1_000);
       return encodeResponse({ kind: 'types', types }, testHashing);
     },
   } as Partial<Peers> as Peers;
   const own = await knownTypes(likes);
-  const context = regionContext({ knownTypes: own, userTypes: own.ofUsers, peers, telemetry, timing });
-  const known = new PolicyAgreement(context, { requests: new PeerRequests(context) });
-  known.onCompared((region) => compared.push(region));
+  const context = regionContext({ userTypes: own.ofUsers, peers, telemetry, timing });
+  const results = new ComparisonResults(peers.regions);
+  const known = new PolicyAgreement(context, {
+    requests: new PeerRequests(context),
+    knownTypes: own.knownTypes,
+    protocolVersions: new ProtocolVersions(ownProtocol, { clock: context.clock, telemetry, region: 'us' }),
+    results,
+    onCompared: (region) => compared.push(region),
+  });
   const hear = async (
     region: 'eu' | 'ap',
     comparisons?: ReadonlyMap<string, readonly string[]>,
@@ -77,19 +98,19 @@ async function agreement(releases: { readonly eu?: EntityTypes; readonly ap?: En
     });
     await new Promise((resolve) => setImmediate(resolve));
   };
-  return { known, compared, telemetry, hear, requested, own, others, responding };
+  return { known, results, compared, telemetry, hear, requested, own, others, responding };
 }
 
 describe('the merge policies of a region', () => {
   it('are compared when its first heartbeat arrives', async () => {
-    const { known, compared, hear } = await agreement({ eu: otherwise });
-    expect([known.isCompared('eu~1'), known.isCompared('ap~1'), known.isCompared('us~1')]).toEqual([
+    const { known, results, compared, hear } = await agreement({ eu: otherwise });
+    expect([results.isCompared('eu~1'), results.isCompared('ap~1'), results.isCompared('us~1')]).toEqual([
       false,
       false,
       true,
     ]);
     await hear('eu');
-    expect([known.isCompared('eu~1'), known.isCompared('ap~1')]).toEqual([true, false]);
+    expect([results.isCompared('eu~1'), results.isCompared('ap~1')]).toEqual([true, false]);
     expect([known.incompatibleWith('eu'), known.incompatibleWith('ap')]).toEqual([
       ['likes.count', 'likes.title'],
       [],
@@ -133,17 +154,17 @@ describe('the merge policies of a region', () => {
   });
 
   it('can be compared by another region that knows the same types', async () => {
-    const { known, hear } = await agreement();
+    const { known, results, hear } = await agreement();
     await hear('ap', new Map([['eu', ['likes.count']]]));
-    expect([known.isCompared('eu~1'), known.incompatibleWith('eu')]).toEqual([true, ['likes.count']]);
+    expect([results.isCompared('eu~1'), known.incompatibleWith('eu')]).toEqual([true, ['likes.count']]);
     expect([...known.comparisons()]).toEqual([['ap', []]]);
   });
 
   it('cannot be compared by a region that knows other types', async () => {
     for (const ap of [otherwise, new Map() as EntityTypes]) {
-      const { known, hear } = await agreement({ ap });
+      const { results, hear } = await agreement({ ap });
       await hear('ap', new Map([['eu', []]]));
-      expect(known.isCompared('eu~1')).toBe(false);
+      expect(results.isCompared('eu~1')).toBe(false);
     }
   });
 
@@ -155,12 +176,12 @@ describe('the merge policies of a region', () => {
   });
 
   it('are awaited for a limited time, which does not include pauses of this process', async () => {
-    const { known, telemetry } = await agreement();
+    const { known, results, telemetry } = await agreement();
     known.checkTimeout(1_000);
     known.checkTimeout(60_000);
-    expect(known.isCompared('eu~1')).toBe(false);
+    expect(results.isCompared('eu~1')).toBe(false);
     for (let now = 60_500; now <= 61_500; now += 500) known.checkTimeout(now);
-    expect([known.isCompared('eu~1'), known.isCompared('ap~1')]).toEqual([true, true]);
+    expect([results.isCompared('eu~1'), results.isCompared('ap~1')]).toEqual([true, true]);
     expect(telemetry.counts.get('policy_unverified_total')).toBe(2);
   });
 });

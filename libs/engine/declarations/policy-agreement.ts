@@ -1,19 +1,29 @@
-import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { descriptionsLengthMax } from '@atoll/core/entity/learned-descriptions.js';
 import {
   describeType,
   findDifferences,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
-import type { Event } from '@atoll/core/events/event.js';
 import { PeerUnavailable, type Heartbeat } from '../ports/peers.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isStorageError } from '../runtime/errors.js';
-import { descriptionsLengthMax } from './known-types.js';
+import type { ComparisonResults } from './comparison-results.js';
+import type { KnownTypes } from './known-types.js';
+import type { ProtocolVersions } from './protocol-versions.js';
 import type { RegionContext } from '../runtime/region-context.js';
+
+export interface PolicyAgreementParts {
+  readonly requests: PeerRequests;
+  readonly knownTypes: KnownTypes;
+  readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
+  readonly results: ComparisonResults;
+  /** The types of a region have been compared for the first time, or something is no longer refused. */
+  readonly onCompared: (region: string) => void;
+}
 
 /**
  * Longest time between two checks that counts towards the wait. A process that was paused could not receive
@@ -43,11 +53,9 @@ interface Comparison {
  * accepted when the region has been silent for a while, with an error in the log, because they may be all that is left of that region.
  */
 export class PolicyAgreement {
-  /** Per region, the types and fields that differ, as `cart` or `cart.note`. */
-  private readonly refused = new Map<string, ReadonlySet<string>>();
   private readonly directlyCompared = new Set<string>();
-  /** Regions whose types have not been compared since the start, and how long they have been silent, in milliseconds. */
-  private readonly uncompared: Map<string, number>;
+  /** How long each region has been silent that is not compared yet. */
+  private readonly silentMillis = new Map<string, number>();
   /** By region and hash. The latest ones, because a faulty region can send any number (INV-15). */
   private readonly comparisonsOf = new Map<string, Map<string, Comparison>>();
   /** By region: the hashes of the types that were learned from it last. */
@@ -56,42 +64,32 @@ export class PolicyAgreement {
   private readonly asked = new Set<string>();
   private lastTickMillis: number | undefined;
 
-  private comparedHandler: (region: string) => void = () => undefined;
-
   constructor(
     private readonly context: RegionContext,
-    private readonly parts: { readonly requests: PeerRequests },
-  ) {
-    this.uncompared = new Map(context.peers.regions.map((region) => [region, 0]));
-  }
-
-  /**
-   * Calls the handler when the types of a region have been compared for the first time, and when something is no
-   * longer refused.
-   */
-  onCompared(handler: (region: string) => void): void {
-    this.comparedHandler = handler;
-  }
+    private readonly parts: PolicyAgreementParts,
+  ) {}
 
   heartbeatReceived(heartbeat: Pick<Heartbeat, 'region' | 'typeHashes' | 'comparisons'>): void {
     const { region, typeHashes, comparisons } = heartbeat;
-    if (this.uncompared.has(region)) this.uncompared.set(region, 0);
+    const { uncompared } = this.parts.results;
+    this.silentMillis.delete(region);
     const wanted = this.compare(heartbeat);
     if (wanted.length > 0 || this.changedTypes(heartbeat).length > 0) void this.learnFrom(heartbeat, wanted);
-    if (this.uncompared.size === 0 || comparisons === undefined) return;
+    if (uncompared.size === 0 || comparisons === undefined) return;
     // Its comparisons are valid for this process only if both know the same.
-    const { userTypes, knownTypes } = this.context;
+    const { userTypes } = this.context;
+    const { knownTypes } = this.parts;
     for (const [name, type] of userTypes) if (typeHashes.get(name) !== knownTypes.hashOf(type)) return;
     for (const [other, differing] of comparisons)
-      if (other !== region && this.uncompared.has(other) && !this.hasIncompatibleVersion(other))
+      if (other !== region && uncompared.has(other) && !this.hasIncompatibleVersion(other))
         this.setDiffering(other, new Set(differing));
   }
 
   /** The region runs an incompatible version. Its events wait until it has another one, and is compared again. */
   forget(region: string): void {
-    this.uncompared.set(region, 0);
+    this.silentMillis.delete(region);
     this.directlyCompared.delete(region);
-    this.refused.delete(region);
+    this.parts.results.forget(region);
   }
 
   /**
@@ -100,7 +98,8 @@ export class PolicyAgreement {
    * @returns the types whose description is missing, or comes from a process with another release
    */
   private compare({ region, typeHashes }: Pick<Heartbeat, 'region' | 'typeHashes'>): readonly string[] {
-    const { userTypes, knownTypes } = this.context;
+    const { userTypes } = this.context;
+    const { knownTypes } = this.parts;
     const wanted: string[] = [];
     const differing = new Set<string>();
     let isComplete = true;
@@ -124,7 +123,8 @@ export class PolicyAgreement {
     region,
     typeHashes,
   }: Pick<Heartbeat, 'region' | 'typeHashes'>): readonly TypeDescription[] {
-    const { userTypes, knownTypes } = this.context;
+    const { userTypes } = this.context;
+    const { knownTypes } = this.parts;
     const before = this.learned.get(region);
     return [...typeHashes].flatMap(([name, hash]) => {
       if (before?.get(name) === hash) return [];
@@ -152,7 +152,7 @@ export class PolicyAgreement {
     for (const description of descriptions) {
       const hash = typeHashes.get(description.name);
       if (hash === undefined) continue;
-      const isExact = this.context.knownTypes.hashOfDescription(description) === hash;
+      const isExact = this.parts.knownTypes.hashOfDescription(description) === hash;
       known.delete(hash);
       known.set(hash, { description, isExact, type: undefined, differing: [] });
     }
@@ -196,7 +196,8 @@ export class PolicyAgreement {
 
   /** A type that differs as a whole is not learned. @throws LogUnavailable */
   private async learn(region: string, descriptions: readonly TypeDescription[]): Promise<void> {
-    const { userTypes, knownTypes } = this.context;
+    const { userTypes } = this.context;
+    const { knownTypes } = this.parts;
     const alike = descriptions.filter((description) => {
       const type = userTypes.get(description.name);
       return !type || !differencesOf(type, description).includes(type.name);
@@ -227,13 +228,14 @@ export class PolicyAgreement {
 
   /** Accepts regions that could not be compared, and are silent. */
   checkTimeout(nowMillis: number): void {
-    if (this.uncompared.size === 0) return;
+    const { uncompared } = this.parts.results;
+    if (uncompared.size === 0) return;
     const passedMillis = Math.min(nowMillis - (this.lastTickMillis ?? nowMillis), tickMillisMax);
     this.lastTickMillis = nowMillis;
-    for (const [region, before] of [...this.uncompared]) {
+    for (const region of [...uncompared]) {
       if (this.hasIncompatibleVersion(region)) continue;
-      const silentMillis = before + passedMillis;
-      this.uncompared.set(region, silentMillis);
+      const silentMillis = (this.silentMillis.get(region) ?? 0) + passedMillis;
+      this.silentMillis.set(region, silentMillis);
       if (silentMillis < this.context.timing.policyGraceMillis) continue;
       this.context.telemetry.count('policy_unverified_total', { region });
       this.context.telemetry.log(
@@ -247,29 +249,12 @@ export class PolicyAgreement {
     }
   }
 
-  /** True if events of this actor may be applied. */
-  isCompared(actor: Actor): boolean {
-    return this.uncompared.size === 0 || !this.uncompared.has(regionOf(actor));
-  }
-
-  /** True if the region declares the type as a whole otherwise, so that none of its events are applied. */
-  isRefused(region: string, type: string): boolean {
-    return this.refused.get(region)?.has(type) ?? false;
-  }
-
-  /** True if the region applies what the event changes otherwise than this one. */
-  isEventRefused({ dot, entity: { type }, changes }: Pick<Event, 'dot' | 'entity' | 'changes'>): boolean {
-    const refused = this.refused.get(regionOf(dot.actor));
-    if (refused === undefined || refused.size === 0) return false;
-    return refused.has(type) || changes.some(({ field }) => refused.has(`${type}.${field}`));
-  }
-
   private hasIncompatibleVersion(region: string): boolean {
-    return this.context.protocolVersions.refusalOf(region) !== undefined;
+    return this.parts.protocolVersions.refusalOf(region) !== undefined;
   }
 
   private refusedBy(region: string): readonly string[] {
-    return [...(this.refused.get(region) ?? [])].sort();
+    return [...(this.parts.results.of(region) ?? [])].sort();
   }
 
   /** The regions that this process has compared itself, each with the types and fields that differ. */
@@ -278,7 +263,7 @@ export class PolicyAgreement {
   }
 
   private setDiffering(region: string, differing: ReadonlySet<string>): void {
-    const before = this.refused.get(region);
+    const before = this.parts.results.of(region);
     for (const what of differing) {
       if (before?.has(what)) continue;
       this.context.telemetry.count('policy_mismatch_total', { region, type: what });
@@ -288,10 +273,9 @@ export class PolicyAgreement {
         { region, differing: what },
       );
     }
-    this.refused.set(region, differing);
-    this.uncompared.delete(region);
+    this.parts.results.set(region, differing);
     if (before === undefined || [...before].some((what) => !differing.has(what)))
-      this.comparedHandler(region);
+      this.parts.onCompared(region);
   }
 }
 

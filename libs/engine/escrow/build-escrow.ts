@@ -1,10 +1,13 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
+import type { Declarations } from '../declarations/build-declarations.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
+import { escrowHandlers } from './escrow-handlers.js';
 import { EscrowRevocation } from './escrow-revocation.js';
 import { EscrowTransfers } from './escrow-transfers.js';
 import { LeasedWrites } from './leased-writes.js';
@@ -19,6 +22,7 @@ export function buildEscrow(
   {
     owned: { workQueue },
     memory: { cache, entities },
+    declarations: { protocolVersions },
     replication: { ackTracker, peerTracker, stable },
     antiEntropy: { antiEntropy, escrowKnowledge },
     requests,
@@ -26,6 +30,7 @@ export function buildEscrow(
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
+    readonly declarations: Declarations;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly requests: PeerRequests;
@@ -51,12 +56,24 @@ export function buildEscrow(
     peerTracker,
     revocation,
     ownCommands,
+    protocolVersions,
   });
+  const expiry = new ReservationExpiry(context, { workQueue, ownCommands });
+  const runnable: Runnable = {
+    start: () => expiry.start(),
+    async stop() {
+      // A transfer may begin a revocation.
+      await transfers.stop();
+      await revocation.stop();
+      await expiry.stop();
+    },
+  };
   return {
     leasedWrites,
-    revocation,
     transfers,
-    expiry: new ReservationExpiry(context, { workQueue, ownCommands }),
+    expiry,
     decider: new CommandDecider(context, { workQueue, transfers, revocation, leasedWrites }),
+    handlers: escrowHandlers(revocation),
+    runnable,
   };
 }

@@ -8,7 +8,7 @@ import { sleep } from '../ports/clock.js';
 import type { EntityRow } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { FieldOperation, EscrowHolding, EscrowOperationResult } from '../ports/service.js';
-import type { Response, Request } from '../protocol/messages.js';
+import type { RequestRouter } from '../protocol/request-router.js';
 import { escrowFields, escrowOfRegion, isRemovalComplete } from '../shard/escrow-fields.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
@@ -18,8 +18,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface EscrowAdminParts {
   readonly stable: (shard: number) => VersionVector;
-  /** Sends a request to the process of this region that owns its shard. @throws OperatingError */
-  readonly consensusRpc: { sendToOwner(request: Request): Promise<Response> };
+  readonly router: Pick<RequestRouter, 'sendToOwner'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
 }
@@ -78,7 +77,7 @@ export class EscrowAdmin {
       { execute, message: `escrow of ${from} revoked` },
       async ({ row, holding }) => {
         const { entity, shard } = row;
-        const response = await this.parts.consensusRpc.sendToOwner({
+        const response = await this.parts.router.sendToOwner({
           kind: 'revoke',
           shard,
           ...entity,

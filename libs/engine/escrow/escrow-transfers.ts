@@ -29,6 +29,7 @@ import type { OwnCommands } from '../runtime/own-commands.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { ProtocolVersions } from '../declarations/protocol-versions.js';
 
 export interface EscrowTransfersParts {
   readonly cache: EntityCache;
@@ -40,6 +41,7 @@ export interface EscrowTransfersParts {
   readonly peerTracker: Pick<PeerTracker, 'silentMillis'>;
   readonly revocation: Pick<EscrowRevocation, 'hasLapsed' | 'revoke'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
+  readonly protocolVersions: Pick<ProtocolVersions, 'checkCompatible'>;
 }
 
 /** One counter of which this region needs more escrow. */
@@ -277,7 +279,7 @@ export class EscrowTransfers {
    * @throws OperatingError if the outcome is unknown; a refusal is in the response
    */
   async grant({ entity, field, side, to, need, want, mutationId }: EscrowRequest): Promise<EscrowResponse> {
-    this.context.protocolVersions.checkCompatible(regionOf(to));
+    this.parts.protocolVersions.checkCompatible(regionOf(to));
     const command: Command = {
       entity,
       kind: 'update',

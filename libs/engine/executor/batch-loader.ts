@@ -8,15 +8,16 @@ import {
 } from '@atoll/core/clocks/version-vector.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import { emptyEntity } from '@atoll/core/entity/entity-state.js';
+import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
+import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import { LogUnavailable, type StateRow } from '../ports/event-log.js';
 import type { BatchContext, Missing } from '../batch/batch-context.js';
 import { BatchData } from '../batch/batch-data.js';
+import type { PreparedConflicts } from '../batch/conflict-changes.js';
 import type { ClockGuard } from './clock-guard.js';
 import type { CachedEntity, EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
-import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { eventsAtOnce } from './events-at-once.js';
 import { hasUnreadable } from './readable-history.js';
 import type { ShardWork } from './take-batch.js';
@@ -30,10 +31,28 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface BatchLoaderParts {
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly cache: EntityCache;
-  readonly checkpoints: EntityCheckpoints;
+  readonly checkpoints: Checkpoints;
   readonly bufferedEvents: BufferedEvents;
   readonly horizon: MutationHorizon;
   readonly knowledge: RegionKnowledge;
+  readonly knownTypes: Pick<TypeLearning, 'learnFromEvent'>;
+}
+
+/** The part of `EntityCheckpoints` that batches need. */
+export interface Checkpoints {
+  /** @throws LogUnavailable */
+  latest(entity: EntityRef): Promise<Checkpoint>;
+  conflictsOf(key: string): PreparedConflicts | undefined;
+  grown(shard: number, entity: EntityRef, state: EntityState): void;
+  prepareRebuild(shard: number, entity: EntityRef): void;
+}
+
+/** The part of `KnownTypes` that keeps the types of this process up to date before it decides a batch. */
+export interface TypeLearning {
+  /** @throws LogUnavailable */
+  readStored(): Promise<void>;
+  /** @throws LogUnavailable */
+  learnFromEvent(event: Event): Promise<void>;
 }
 
 /** What this process knows of the whole system, and decisions depend on. */
@@ -86,7 +105,7 @@ export class BatchLoader {
         // Before the events are stored: a database that has an event also has the description in it.
         if (item.kind === 'event')
           for (const { event } of eventsOf(item))
-            if (event.description !== undefined) await this.context.knownTypes.learnFromEvent(event);
+            if (event.description !== undefined) await this.parts.knownTypes.learnFromEvent(event);
         const subjects = subjectsOf(item);
         for (const subject of subjects)
           wanted.push({ data: of, subject, isNew: isSurelyNew(state, item, subject) });

@@ -1,14 +1,13 @@
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { MutationHorizon } from '../shard/known-mutations.js';
-import { BatchLoader, type RegionKnowledge } from './batch-loader.js';
+import { BatchLoader, type Checkpoints, type RegionKnowledge, type TypeLearning } from './batch-loader.js';
 import { ClockGuard } from './clock-guard.js';
 import { CommitHealth } from './commit-health.js';
-import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { Executor } from './executor.js';
-import { OutdatedEntities } from '../history/outdated-entities.js';
-import { Ownership } from './ownership.js';
+import { Ownership, type DatabaseChange } from './ownership.js';
 import type { ShardListener } from './shard-listener.js';
 import { ShardOwners } from './shard-owners.js';
 import { WorkQueue } from './work-queue.js';
@@ -24,7 +23,6 @@ export function buildOwnedShards(context: RegionContext) {
     horizon: new MutationHorizon(),
     commitHealth,
     workQueue,
-    outdatedEntities: new OutdatedEntities(context, workQueue),
     clockGuard: new ClockGuard(context),
   };
 }
@@ -36,17 +34,23 @@ export function buildExecutor(
     owned: { clockGuard, commitHealth, horizon, owners, workQueue },
     memory: { cache, bufferedEvents },
     checkpoints,
+    knownTypes,
+    consumerOffsets,
     links,
     knowledge,
+    onDatabaseChange,
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
-    readonly checkpoints: EntityCheckpoints;
+    readonly checkpoints: Checkpoints;
+    readonly knownTypes: TypeLearning;
+    readonly consumerOffsets: { save(): Promise<void> };
     readonly links: LinkDelays;
     readonly knowledge: RegionKnowledge;
+    readonly onDatabaseChange: (change: DatabaseChange) => void;
   },
   listener: ShardListener,
-) {
+): Runnable {
   const loader = new BatchLoader(context, {
     cache,
     bufferedEvents,
@@ -54,20 +58,47 @@ export function buildExecutor(
     clockGuard,
     horizon,
     knowledge,
+    knownTypes,
   });
   const { causal } = knowledge;
+  const executor = new Executor(context, {
+    loader,
+    cache,
+    bufferedEvents,
+    checkpoints,
+    causal,
+    links,
+    workQueue,
+    listener,
+    health: commitHealth,
+  });
+  const ownership = new Ownership(context, {
+    workQueue,
+    owners,
+    horizon,
+    listener,
+    knownTypes,
+    onDatabaseChange,
+  });
   return {
-    executor: new Executor(context, {
-      loader,
-      cache,
-      bufferedEvents,
-      checkpoints,
-      causal,
-      links,
-      workQueue,
-      listener,
-      health: commitHealth,
-    }),
-    ownership: new Ownership(context, { workQueue, owners, horizon, listener }),
+    async start() {
+      horizon.raise(await context.log.mutationHorizonMillis());
+      await clockGuard.start();
+      executor.start();
+      commitHealth.start();
+      await ownership.start();
+    },
+    async stop() {
+      await clockGuard.stop();
+      // Before the executor forgets its shards: `Ownership` would take them over again.
+      await ownership.stop();
+      const owned = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+      const leases = owned.map(({ shard, fence }) => ({ shard, ownerEpoch: fence.ownerEpoch }));
+      await executor.stop();
+      await commitHealth.stop();
+      // After the last commit, and before the next owner reads them.
+      await consumerOffsets.save();
+      await ownership.release(leases);
+    },
   };
 }

@@ -9,7 +9,7 @@ import { CommitRefused, CommitUnknown, type EventLog, type ShardCommit } from '.
 import type { PartOutcome } from '../ports/service.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import { applyDependents, isFulfilled, type ReliedOn } from './apply-dependents.js';
-import type { BatchLoader } from './batch-loader.js';
+import type { BatchLoader, Checkpoints } from './batch-loader.js';
 import type { CommitHealth } from './commit-health.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
@@ -17,7 +17,6 @@ import type { WorkQueue, Worker } from './work-queue.js';
 import type { CommandWork, Work } from './work-items.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
-import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { ShardDecision } from './shard-decision.js';
 import type { ShardListener } from './shard-listener.js';
 import type { ShardQueues, ShardWork } from './take-batch.js';
@@ -30,7 +29,7 @@ export interface ExecutorParts {
   readonly health: Pick<CommitHealth, 'observe' | 'failed'>;
   readonly loader: BatchLoader;
   readonly cache: EntityCache;
-  readonly checkpoints: EntityCheckpoints;
+  readonly checkpoints: Checkpoints;
   /** Cursors that satisfy dependencies, of any shard. */
   readonly causal: (shard: number) => VersionVector;
   readonly bufferedEvents: BufferedEvents;

@@ -9,6 +9,7 @@ import type { ShardListener } from './shard-listener.js';
 import type { ShardOwners } from './shard-owners.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { TypeLearning } from './batch-loader.js';
 
 /** Part of a lease that this process relies on, because clocks run at slightly different rates. */
 const trustedLeasePart = 0.9;
@@ -24,6 +25,9 @@ export interface OwnershipParts {
   readonly owners: ShardOwners;
   readonly horizon: MutationHorizon;
   readonly listener: ShardListener;
+  readonly knownTypes: Pick<TypeLearning, 'readStored'>;
+  /** The database is another one, or may be. It may be called several times for the same change. */
+  readonly onDatabaseChange: (change: DatabaseChange) => void;
 }
 
 /**
@@ -35,8 +39,6 @@ export interface OwnershipParts {
 export class Ownership {
   private running: Promise<void> | undefined;
   private stopping = false;
-  private readonly changes: (() => void)[] = [];
-  private databaseHandler: (change: DatabaseChange) => void = () => undefined;
 
   constructor(
     private readonly context: RegionContext,
@@ -45,11 +47,6 @@ export class Ownership {
 
   private get process(): { readonly id: string; readonly address: string } {
     return { id: this.context.processId, address: this.context.address };
-  }
-
-  /** Calls the handler when the database is another one, or may be. It may be called several times for the same change. */
-  onDatabaseChange(handler: (change: DatabaseChange) => void): void {
-    this.databaseHandler = handler;
   }
 
   /** Takes over free shards before it resolves, if the database responds. */
@@ -65,15 +62,7 @@ export class Ownership {
     await this.running;
   }
 
-  /**
-   * Makes a change while this process owns no shard, and takes its shards over again. So nothing that was read or decided before
-   * the change is committed after it.
-   */
-  whileNoneOwned(change: () => void): void {
-    this.changes.push(change);
-    this.parts.owners.refresh();
-  }
-
+  /** See `ShardOwners.whileNoneOwned`. */
   private async makeChanges(): Promise<void> {
     const { workQueue, listener } = this.parts;
     for (const shard of workQueue.owned()) {
@@ -81,7 +70,7 @@ export class Ownership {
       if (state) await this.context.log.raiseOwnerEpoch(shard, state.fence.ownerEpoch);
       listener.lost(shard);
     }
-    for (const change of this.changes.splice(0)) change();
+    this.parts.owners.makeChanges();
   }
 
   /** Ends the leases of shards. Call it after the executor has stopped: no transaction of this process is in progress then. */
@@ -102,14 +91,14 @@ export class Ownership {
 
   private async updateLeases(): Promise<void> {
     try {
-      if (this.changes.length > 0) await this.makeChanges();
+      if (this.parts.owners.hasChanges) await this.makeChanges();
       const counted = await this.context.log.countRenewal();
       if (!counted) return this.databaseReplaced();
       this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
       await this.renew();
       // The state of a shard that this process owns is in its memory. That of any other shard may lack commits.
       const hasFree = await this.rebalance(counted.isServerChecked);
-      if (!counted.isServerChecked) this.databaseHandler(hasFree ? 'uncertain' : 'restarted');
+      if (!counted.isServerChecked) this.parts.onDatabaseChange(hasFree ? 'uncertain' : 'restarted');
       this.context.telemetry.gauge('owned_shards', this.parts.workQueue.owned().length);
     } catch (error) {
       if (!isStorageError(error)) throw error;
@@ -119,7 +108,7 @@ export class Ownership {
 
   private databaseReplaced(): void {
     for (const shard of this.parts.workQueue.owned()) this.parts.listener.lost(shard);
-    this.databaseHandler('replaced');
+    this.parts.onDatabaseChange('replaced');
   }
 
   private async renew(): Promise<void> {
@@ -182,9 +171,9 @@ export class Ownership {
     const moves = await read(typeMovesEntity(shard));
     const newest = await log.newestMutationMillis(this.context.members);
     // The former owner may run a later release, and have written fields of it.
-    await this.context.knownTypes.readStored();
+    await this.parts.knownTypes.readStored();
     // It has replaced the policy of a field. This process does the same first, and then takes the shard over again.
-    if (this.changes.length > 0) return;
+    if (this.parts.owners.hasChanges) return;
     const mutations = new KnownMutations(newest, generationSize(log.identity.shards));
     // The former owner may have deleted mutation records by a clock that was ahead of this one.
     this.parts.horizon.raise(await log.mutationHorizonMillis());

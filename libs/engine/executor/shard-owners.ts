@@ -10,6 +10,7 @@ export class ShardOwners {
   renewals = 0;
   /** Wakes `Ownership`, which reads the owners again. */
   readonly outdated = new Signal();
+  private readonly changes: (() => void)[] = [];
 
   /** The owner may be another one by now. */
   ownerOf(shard: number): ShardOwner | undefined {
@@ -36,5 +37,23 @@ export class ShardOwners {
   /** An owner did not answer, or is none any more: the owners are to be read again soon. */
   refresh(): void {
     this.outdated.notify();
+  }
+
+  /**
+   * Lets `Ownership` make a change while this process owns no shard, and take its shards over again. So nothing that was read or
+   * decided before the change is committed after it.
+   */
+  whileNoneOwned(change: () => void): void {
+    this.changes.push(change);
+    this.refresh();
+  }
+
+  get hasChanges(): boolean {
+    return this.changes.length > 0;
+  }
+
+  /** Call it only while this process owns no shard. */
+  makeChanges(): void {
+    for (const change of this.changes.splice(0)) change();
   }
 }

@@ -39,11 +39,14 @@ import { eventsAtOnce } from '../executor/events-at-once.js';
 import { checkReadable } from '../executor/readable-history.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { KnownTypes } from '../declarations/known-types.js';
+import type { Checkpoints } from '../executor/batch-loader.js';
 
 export interface EntityCheckpointsParts {
   readonly workQueue: Pick<WorkQueue, 'replay' | 'stateOf'>;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly stable: (shard: number) => VersionVector;
+  readonly knownTypes: Pick<KnownTypes, 'hashOf'>;
 }
 
 interface Grown {
@@ -86,7 +89,7 @@ const rebuildsMax = 8;
  * Keeps checkpoints of entities with a long history, so that a batch rebuilds them from few events (PROTOCOL §4). All work
  * happens outside of batches, one page of events at a time, so that it delays nothing else.
  */
-export class EntityCheckpoints {
+export class EntityCheckpoints implements Checkpoints {
   private readonly grownEntities = new Map<string, Grown>();
   private readonly waitingRebuilds = new Map<string, Omit<Grown, 'seen'>>();
   private readonly rebuilds = new Map<string, Promise<void>>();
@@ -147,8 +150,8 @@ export class EntityCheckpoints {
 
   /** @throws LogUnavailable */
   async latest(entity: EntityRef): Promise<Checkpoint> {
-    const { types, knownTypes } = this.context;
-    const type = types.get(entity.type);
+    const { knownTypes } = this.parts;
+    const type = this.context.types.get(entity.type);
     if (!type) return emptyCheckpoint;
     const prepared = this.prepared.get(entityKey(entity));
     return prepared && knownTypes.hashOf(prepared.type) === knownTypes.hashOf(type)

@@ -43,6 +43,8 @@ export interface JoiningParts {
   readonly memberships: KnownMemberships;
   readonly leaders: Pick<LeaderTracker, 'ackOf' | 'learnDecided'>;
   readonly peerTracker: Pick<PeerTracker, 'lastHeartbeatMillisAgo'>;
+  /** A shard has joined. */
+  readonly onJoined: () => void;
 }
 
 /** Where the shards of this process wait: the earliest step of any of them. */
@@ -96,18 +98,12 @@ export class Joining {
   private readonly running = new Map<ShardState, Promise<void>>();
   private readonly startedMillis: number;
   private isStopping = false;
-  private joinedHandler: () => void = () => undefined;
 
   constructor(
     private readonly context: RegionContext,
     private readonly parts: JoiningParts,
   ) {
     this.startedMillis = context.clock.monotonicMillis();
-  }
-
-  /** Calls the handler whenever a shard has joined. */
-  onJoined(handler: () => void): void {
-    this.joinedHandler = handler;
   }
 
   /** This process has taken a shard over. */
@@ -182,7 +178,7 @@ export class Joining {
     }
     if (!serves(state.joinState)) return;
     telemetry.log('info', 'a shard has joined with a new database', { shard: state.shard });
-    this.joinedHandler();
+    this.parts.onJoined();
     this.parts.owners.refresh();
   }
 

@@ -9,6 +9,7 @@ import type { ShardState } from '../shard/shard-state.js';
 
 export interface LostCommitsParts {
   readonly proofs: Pick<OriginProofs, 'isProven'>;
+  readonly onLoss: (loss: OperatingError) => void;
 }
 
 /** The comparison of this region's own stream with what another region stores of it. */
@@ -33,7 +34,6 @@ const pauseMillis = 5_000;
  */
 export class LostCommits {
   private found: OperatingError | undefined;
-  private handler: (loss: OperatingError) => void = () => undefined;
   private readonly comparisons = new WeakMap<ShardState, Map<string, Comparison>>();
 
   constructor(
@@ -44,10 +44,6 @@ export class LostCommits {
   /** Which event the database lacks; `undefined` if it is complete, as far as known. */
   get loss(): OperatingError | undefined {
     return this.found;
-  }
-
-  onLoss(handler: (loss: OperatingError) => void): void {
-    this.handler = handler;
   }
 
   /** A region reports that it stores the events of this region up to `stored`. */
@@ -137,6 +133,6 @@ export class LostCommits {
       `database lacks. Probably its volume was restored from a snapshot. The region stops, because it would use the numbers of these events again.`;
     this.found = new OperatingError('database_replaced', message);
     telemetry.log('error', message, { dot });
-    this.handler(this.found);
+    this.parts.onLoss(this.found);
   }
 }

@@ -1,18 +1,12 @@
-import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { OperatingError } from '@atoll/core/errors.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import { sleep } from '../ports/clock.js';
-import type { RemovalReport } from '../ports/service.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
-import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
-import { storedActorsOf } from '../shard/stored-actors.js';
-import type { ConsensusRpc } from '../consensus/consensus-rpc.js';
 import type { ShardRemovals } from './shard-removals.js';
 
 export interface RemovalsParts {
@@ -20,8 +14,6 @@ export interface RemovalsParts {
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
   readonly shardRemovals: Pick<ShardRemovals, 'completeRemoval'>;
   readonly requests: PeerRequests;
-  readonly peerTracker: Pick<PeerTracker, 'actorOf' | 'isAlive' | 'silentMillis'>;
-  readonly consensusRpc: Pick<ConsensusRpc, 'sendToOwner'>;
 }
 
 const pauseMillis = 500;
@@ -52,65 +44,6 @@ export class Removals {
 
   stop(): Promise<void> {
     return this.interval.stop();
-  }
-
-  /**
-   * Removes a region, as far as this one is concerned. The request can be repeated.
-   *
-   * @throws OperatingError invalid_request; precondition_failed if the region runs; unavailable if that is not known, or not all shards have removed it
-   */
-  async remove(
-    region: string,
-    { apply, waitMillis }: { apply: boolean; waitMillis: number },
-  ): Promise<RemovalReport> {
-    const { clock, log, peers } = this.context;
-    const actors = await this.actorsOf(region);
-    // A region that the settings do not name any more can still be removed, so that its escrow can be revoked.
-    if (region === log.identity.region || (!peers.regions.includes(region) && actors.length === 0))
-      throw new OperatingError('invalid_request', `'${region}' is not another region of this cluster`);
-    const { peerTracker } = this.parts;
-    const isRunning = peerTracker.isAlive(region);
-    if (!apply && isRunning) return { state: 'running', isApplied: false };
-    if (isRunning)
-      throw new OperatingError(
-        'precondition_failed',
-        `region '${region}' runs: it sends heartbeats. Stop all of its processes first`,
-      );
-    if (apply && peerTracker.silentMillis(region) < silenceMillisMax)
-      throw new OperatingError(
-        'unavailable',
-        `this process has just started, and does not know yet whether region '${region}' runs; try again`,
-      );
-    const deadlineMillis = clock.monotonicMillis() + waitMillis;
-    const open = new Set(apply ? Array.from({ length: log.identity.shards }, (_, shard) => shard) : []);
-    while (open.size > 0) {
-      for (const shard of open) {
-        const response = await this.parts.consensusRpc.sendToOwner({
-          kind: 'remove',
-          shard,
-          region,
-          actors,
-        });
-        if (response.kind === 'joined' && response.isAccepted) open.delete(shard);
-      }
-      if (open.size === 0) break;
-      if (clock.monotonicMillis() > deadlineMillis)
-        throw new OperatingError(
-          'unavailable',
-          `${open.size} shards have not removed the region yet; try again`,
-        );
-      await sleep(clock, pauseMillis);
-    }
-    const removals = (await log.owners()).map(({ actors }) => actors.removed.get(region));
-    const isBegun = removals.every((removal) => removal !== undefined);
-    const isComplete = removals.every((removal) => removal?.isComplete === true);
-    return { state: isComplete ? 'removed' : isBegun ? 'removing' : 'member', isApplied: apply };
-  }
-
-  private async actorsOf(region: string): Promise<readonly Actor[]> {
-    const stored = await storedActorsOf(this.context.log, region);
-    const last = this.parts.peerTracker.actorOf(region) ?? 'unknown';
-    return [...new Set([...stored, last])].filter((actor) => regionOf(actor) === region);
   }
 
   private async continue(): Promise<void> {

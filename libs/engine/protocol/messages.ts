@@ -37,8 +37,8 @@ import {
 } from './command-codec.js';
 
 /*
- * Messages between regions about strong shards, escrow, and moves of types. A process sends them to the other regions,
- * or passes them on to the process of its own region that owns the shard.
+ * Messages between regions about strong shards, escrow, declarations, joins and removals. A process sends them to the other
+ * regions, or passes them on to the process of its own region that owns the shard. A request needs a handler, see `RequestTable`.
  *
  * Each message is declared once. Its type and its checked decoder follow from the declaration, so a handler receives only
  * what has the declared form, also from a faulty region. Fields that a later release has added are ignored.
@@ -139,7 +139,7 @@ const request = variants({
 export type Request = TypeOf<typeof request>;
 export type ShardRead = TypeOf<typeof shardRead>;
 export type StrongReadRequest = Extract<Request, { readonly kind: 'read' }>;
-export type ShardRequest = Exclude<Request, { readonly kind: 'read' | 'types' | 'database' }>;
+export type ShardRequest = Extract<Request, { readonly shard: number }>;
 
 const foundValue = object({ value: orNull(anyObject(eventDepthMax)), seen: vector });
 

@@ -14,6 +14,7 @@ import { LinkDelays } from '../runtime/link-delays.js';
 import { FreshReads } from './fresh-reads.js';
 import { LevelReads } from './level-reads.js';
 import type { ReadRequest } from './read-result.js';
+import { KnownCursors } from '../anti-entropy/known-cursors.js';
 import { RegionCursors } from '../anti-entropy/region-cursors.js';
 import { Staleness } from '../anti-entropy/staleness.js';
 import { MissingRanges } from '../replication/missing-ranges.js';
@@ -59,13 +60,15 @@ function behindItsDatabase(
     cursors: () => Promise.reject(new PeerUnavailable('cut off')),
   } as Partial<Peers> as Peers;
   const context = regionContext({ log, clock, progress, telemetry, members, peers });
+  const known = new KnownCursors(workQueue);
+  const staleness = new Staleness(context, { links, cursors: known });
   const cursors = new RegionCursors(context, {
+    known,
+    staleness,
     workQueue,
     missing: new MissingRanges({ limits: limitsDefault, isReporting: () => false }),
     owners: { ownerOf: () => undefined },
   });
-  const staleness = new Staleness(context, { links, cursors });
-  cursors.onReading((reading) => staleness.readFromDatabase(reading));
   let ownershipChecks = 0;
   const fresh = new FreshReads(context, {
     cursors,

@@ -1,22 +1,33 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
+import type { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { buildAntiEntropy } from '../anti-entropy/build-anti-entropy.js';
-import { PolicyAgreement } from '../declarations/policy-agreement.js';
 import { buildConsensus } from '../consensus/build-consensus.js';
+import { LeaderAdmin } from '../consensus/leader-admin.js';
+import { MembershipAdmin } from '../consensus/membership-admin.js';
+import { TypeAdmin } from '../consensus/type-admin.js';
+import { AppliedTypes } from '../declarations/applied-types.js';
+import { buildDeclarations } from '../declarations/build-declarations.js';
+import { ComparisonResults } from '../declarations/comparison-results.js';
 import { buildEscrow } from '../escrow/build-escrow.js';
+import { EscrowAdmin } from '../escrow/escrow-admin.js';
 import { buildExecutor, buildOwnedShards } from '../executor/build-executor.js';
-import { EntityCheckpoints } from '../history/entity-checkpoints.js';
+import type { DatabaseChange } from '../executor/ownership.js';
 import { FeedEventCache } from '../feed/feed-event-cache.js';
+import { buildHistory } from '../history/build-history.js';
+import { buildLifecycle } from '../lifecycle/build-lifecycle.js';
+import { LostCommits } from '../lifecycle/lost-commits.js';
+import { RemovalAdmin } from '../lifecycle/removal-admin.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { ProcessRequests } from '../protocol/process-requests.js';
+import { RequestRouter, type RequestTable } from '../protocol/request-router.js';
 import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
-import { KnownTypes } from '../declarations/known-types.js';
-import { ownProtocol, ProtocolVersions } from '../declarations/protocol-versions.js';
 import { LinkDelays } from '../runtime/link-delays.js';
 import { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Runnable } from '../runtime/runnable.js';
 import { ProgressSignal } from '../runtime/signal.js';
 import { buildShardMemory } from '../shard/build-shard-memory.js';
 import { buildWrites } from '../writes/build-writes.js';
@@ -27,43 +38,79 @@ import { StatusReader } from './status-reader.js';
 
 export type Components = ReturnType<typeof buildComponents>;
 
+/** What the components report to their process. */
+export interface ProcessListener {
+  /** The types that clients can name have grown. */
+  readonly onTypesLearned: () => void;
+  /** The database lacks an event that this region has signed. */
+  readonly onLoss: (loss: OperatingError) => void;
+  /** The region uses another database, or its database server was started. */
+  readonly onDatabaseChange: (change: DatabaseChange) => void;
+}
+
 /**
  * Builds the components of one process, each from components above it. Nothing runs before `RegionProcess.start`.
  *
- * Where an event concerns several components, the subscribers are listed in one place: `ShardLifecycle` for shards, and the
- * handlers below for the rest.
+ * Where an event concerns several components, the subscribers are listed in one place: `ShardLifecycle` for shards, and this
+ * function for the rest.
  */
-export function buildComponents(ports: RegionPorts, config: RegionProcessConfig) {
-  const context = createContext(ports, config);
+export function buildComponents(ports: RegionPorts, config: RegionProcessConfig, listener: ProcessListener) {
+  const types = new AppliedTypes(config.types);
+  const context = createContext(ports, config, types);
   const links = new LinkDelays(context.telemetry);
   const requests = new PeerRequests(context);
   const processRequests = new ProcessRequests(context);
   const ownCommands = new OwnCommands();
-  const agreement = new PolicyAgreement(context, { requests });
+  const comparisonResults = new ComparisonResults(context.peers.regions);
 
   const owned = buildOwnedShards(context);
-  const { workQueue } = owned;
-  const replication = buildReplication(context, owned, agreement);
-  const { stable, receiver, peerTracker } = replication;
+  const { workQueue, owners, clockGuard } = owned;
+  const replication = buildReplication(context, owned, comparisonResults);
+  const { stable, receiver, publisher, peerTracker, proofs } = replication;
   const memory = buildShardMemory(context, stable);
-  const { bufferedEvents, cache, entities } = memory;
-  const checkpoints = new EntityCheckpoints(context, { workQueue, entities, stable });
-
-  const antiEntropy = buildAntiEntropy(context, { owned, replication, agreement, links });
-  const escrow = buildEscrow(context, { owned, memory, replication, antiEntropy, requests, ownCommands });
-  const { shards } = context.identity;
-  const rules = { types: context.types, shards, leasedWrites: escrow.leasedWrites };
+  const retryEventsOf = (from: string): void => {
+    receiver.policiesCompared(from);
+    workQueue.replayEventsOf(from);
+  };
+  const declarations = buildDeclarations(context, {
+    owned,
+    types,
+    comparisonResults,
+    protocol: config.protocol,
+    requests,
+    onCompared: retryEventsOf,
+    onLearned() {
+      context.members.forEach(retryEventsOf);
+      listener.onTypesLearned();
+    },
+  });
+  const { protocolVersions } = declarations;
+  const history = buildHistory(context, { owned, memory, declarations, replication });
+  const lostCommits = new LostCommits(context, { proofs, onLoss: listener.onLoss });
+  const antiEntropy = buildAntiEntropy(context, { owned, replication, declarations, lostCommits, links });
+  const { cursors, staleness } = antiEntropy;
+  const escrow = buildEscrow(context, {
+    owned,
+    memory,
+    declarations,
+    replication,
+    antiEntropy,
+    requests,
+    ownCommands,
+  });
+  const rules = { types: context.types, shards: context.identity.shards, leasedWrites: escrow.leasedWrites };
   const consensus = buildConsensus(context, {
     owned,
     memory,
-    replication,
+    declarations,
     antiEntropy,
     escrow,
     requests,
     processRequests,
-    ownCommands,
     checkCommand: (command, shard) => validateForwarded(command, shard, rules),
   });
+  const { leaders, memberships, strongReadRpc } = consensus;
+  const lifecycle = buildLifecycle(context, { owned, replication, antiEntropy, escrow, consensus, requests });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const followedEvents = new FeedEventCache(context.limits.feedRingBytesMax);
   const writes = buildWrites(context, {
@@ -75,104 +122,161 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig)
     reads,
     processRequests,
   });
-  const { cursors, dependencies, staleness } = antiEntropy;
-  const { missing, publisher } = replication;
-  const { leaders, joining, typeMover } = consensus;
+  ownCommands.handleWith((command, maxWaitMillis) =>
+    writes.commandHandler.handle(command, { maxWaitMillis }, 'region'),
+  );
+
+  // The requests of other regions. This does not compile while a kind has no handler.
+  const table: RequestTable = {
+    ...declarations.handlers,
+    ...escrow.handlers,
+    ...consensus.handlers,
+    ...lifecycle.handlers,
+  };
+  const router = new RequestRouter(context, { table, workQueue, owners, processRequests, protocolVersions });
+
+  // The commands of operators. They reach the owner of each shard through the router.
+  const leaderAdmin = new LeaderAdmin(context, { router, memberships });
+  const membershipAdmin = new MembershipAdmin(context, {
+    memberships,
+    leaderAdmin,
+    strongReadRpc,
+    ownCommands,
+  });
+  const typeAdmin = new TypeAdmin(context, { router });
+  const escrowAdmin = new EscrowAdmin(context, { stable, router, ownCommands, peerTracker });
+  const removalAdmin = new RemovalAdmin(context, { router, peerTracker });
   const operations = new OperationsReader(context, {
     workQueue,
     requests,
     peerTracker,
-    memberships: consensus.memberships,
-    membershipAdmin: consensus.membershipAdmin,
-    typeAdmin: consensus.typeAdmin,
-    escrowAdmin: consensus.escrowAdmin,
+    memberships,
+    membershipAdmin,
+    typeAdmin,
+    escrowAdmin,
   });
   const status = new StatusReader(context, {
     operations,
     workQueue,
     receiver,
     publisher,
-    agreement,
+    agreement: declarations.agreement,
+    protocolVersions,
     cursors,
     leaders,
-    clockGuard: owned.clockGuard,
+    clockGuard,
     antiEntropy: antiEntropy.antiEntropy,
     admission: writes.admission,
   });
 
-  // Commits what the components above have queued, and notifies them through `ShardLifecycle`.
-  const lifecycle = new ShardLifecycle(context, {
+  // The executor commits what the components above have queued, and notifies them through `ShardLifecycle`.
+  const subscribers = new ShardLifecycle(context, {
     workQueue,
-    cache,
-    bufferedEvents,
-    checkpoints,
-    outdatedEntities: owned.outdatedEntities,
+    cache: memory.cache,
+    bufferedEvents: memory.bufferedEvents,
+    checkpoints: history.checkpoints,
+    outdatedEntities: history.outdatedEntities,
     receiver,
     consumer: replication.consumer,
     publisher,
-    missing,
+    missing: replication.missing,
     peerTracker,
     staleness,
-    dependencies,
+    dependencies: antiEntropy.dependencies,
     leaders,
-    joining,
-    typeMover,
+    joining: lifecycle.joining,
+    typeMover: consensus.typeMover,
     followedEvents,
     expiry: escrow.expiry,
     transfers: escrow.transfers,
   });
   const knowledge = {
-    hasPolicyMismatch: (event: Event) => agreement.isEventRefused(event),
-    arePoliciesCompared: (from: Actor) => agreement.isCompared(from),
+    hasPolicyMismatch: (event: Event) => comparisonResults.isEventRefused(event),
+    arePoliciesCompared: (from: Actor) => comparisonResults.isCompared(from),
     actorOf: (from: string) => peerTracker.actorOf(from),
     causal: (shard: number) => cursors.vector(shard, 'causal'),
     stable,
     escrow: antiEntropy.escrowKnowledge,
   };
-  const execution = buildExecutor(context, { owned, memory, checkpoints, links, knowledge }, lifecycle);
-
-  ownCommands.handleWith((command, maxWaitMillis) =>
-    writes.commandHandler.handle(command, { maxWaitMillis }, 'region'),
+  const executor = buildExecutor(
+    context,
+    {
+      owned,
+      memory,
+      checkpoints: history.checkpoints,
+      knownTypes: declarations.knownTypes,
+      consumerOffsets: replication.consumerOffsets,
+      links,
+      knowledge,
+      onDatabaseChange: listener.onDatabaseChange,
+    },
+    subscribers,
   );
-  const retryEventsOf = (from: string): void => {
-    receiver.policiesCompared(from);
-    workQueue.replayEventsOf(from);
-  };
-  agreement.onCompared(retryEventsOf);
-  joining.onJoined(() => escrow.expiry.acquired());
-  context.knownTypes.onLearned(() => context.members.forEach(retryEventsOf));
-  context.knownTypes.onReplaced((change) => execution.ownership.whileNoneOwned(change));
+
+  /** Started in this order, and stopped in the reverse: work in progress ends while everything that it waits for still runs. */
+  const runnables: readonly Runnable[] = [
+    // No event is applied before the process has the types that its region has learned.
+    declarations.runnable,
+    // Everything below commits through it. It releases the shards when it stops, and another process takes them over at once.
+    executor,
+    // It saves its offsets when it stops, which needs the shards.
+    publisher,
+    history.runnable,
+    // Elections, joins and transfers of escrow wait for the events that it fetches.
+    antiEntropy.runnable,
+    // Joins and revocations of escrow wait for leaders.
+    consensus.runnable,
+    lifecycle.runnable,
+    escrow.runnable,
+    // Events of other regions create work for all of the above.
+    replication.consuming,
+  ];
 
   return {
     context,
-    checkpoints,
+    runnables,
+    workQueue,
+    owners,
+    clockGuard,
+    commitHealth: owned.commitHealth,
+    consumer: replication.consumer,
+    proofs,
+    lostCommits,
+    antiEntropy: antiEntropy.antiEntropy,
+    cursors,
+    staleness,
+    transfers: escrow.transfers,
+    leaders,
+    joining: lifecycle.joining,
+    reader: reads.reader,
+    sessions: reads.sessions,
+    eventHistory: reads.eventHistory,
     followedEvents,
+    admission: writes.admission,
+    commandHandler: writes.commandHandler,
+    commandRouter: writes.commandRouter,
+    router,
+    leaderAdmin,
+    membershipAdmin,
+    typeAdmin,
+    escrowAdmin,
+    removalAdmin,
     status,
-    ...owned,
-    ...replication,
-    ...antiEntropy,
-    ...escrow,
-    ...consensus,
-    ...reads,
-    ...writes,
-    ...execution,
   };
 }
 
 function createContext(
   ports: RegionPorts,
-  { types: declared, closedRegions = [], protocol = ownProtocol, ...config }: RegionProcessConfig,
+  { closedRegions = [], ...config }: RegionProcessConfig,
+  types: AppliedTypes,
 ): RegionContext {
-  const knownTypes = new KnownTypes(declared, { ...ports, members: config.members });
   return {
     ...ports,
     ...config,
     identity: ports.log.identity,
     origins: [...config.members, ...closedRegions],
-    protocolVersions: new ProtocolVersions(protocol, { ...ports, region: ports.log.identity.region }),
-    knownTypes,
-    userTypes: knownTypes.ofUsers,
-    types: knownTypes.all,
+    userTypes: types.ofUsers,
+    types: types.all,
     progress: new ProgressSignal(ports.clock),
   };
 }

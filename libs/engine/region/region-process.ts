@@ -76,6 +76,8 @@ export class RegionProcess implements RegionService {
   private readonly feeds = new Set<ChangeFeed>();
   private stopping: Promise<void> | undefined;
   private lossHandler: (loss: OperatingError) => void = () => undefined;
+  private databaseHandler: (change: DatabaseChange) => void = () => undefined;
+  private typesHandler: () => void = () => undefined;
   /** Health checks need no token, so any number of them may cause only one query at a time. */
   private readonly ownersQuery = new SingleFlight(() => this.ports.log.owners());
 
@@ -83,11 +85,14 @@ export class RegionProcess implements RegionService {
     private readonly ports: RegionPorts,
     private readonly config: RegionProcessConfig,
   ) {
-    this.components = buildComponents(ports, config);
-    // A region that has lost commits may also have forgotten votes. So it takes part in nothing more.
-    this.components.lostCommits.onLoss((loss) => {
-      this.lossHandler(loss);
-      void this.stop().then(() => ports.telemetry.gauge('writes_failing', 1));
+    this.components = buildComponents(ports, config, {
+      onTypesLearned: () => this.typesHandler(),
+      onDatabaseChange: (change) => this.databaseHandler(change),
+      // A region that has lost commits may also have forgotten votes. So it takes part in nothing more.
+      onLoss: (loss) => {
+        this.lossHandler(loss);
+        void this.stop().then(() => ports.telemetry.gauge('writes_failing', 1));
+      },
     });
     this.components.admission.notServing = () => this.refusal;
   }
@@ -113,28 +118,11 @@ export class RegionProcess implements RegionService {
 
   /** Calls the handler when the region uses another database, or its database server was started. */
   onDatabaseChange(handler: (change: DatabaseChange) => void): void {
-    this.components.ownership.onDatabaseChange(handler);
+    this.databaseHandler = handler;
   }
 
   async start(): Promise<void> {
-    const { log } = this.ports;
-    const { components } = this;
-    await components.context.knownTypes.start();
-    components.horizon.raise(await log.mutationHorizonMillis());
-    await components.clockGuard.start();
-    components.executor.start();
-    components.commitHealth.start();
-    components.publisher.start();
-    await components.ownership.start();
-    components.antiEntropy.start();
-    components.elections.start();
-    components.leaderReturn.start();
-    components.mutationLogCleaner.start();
-    components.checkpoints.start();
-    components.outdatedEntities.start();
-    components.expiry.start();
-    components.removals.start();
-    await components.consumer.start();
+    for (const runnable of this.components.runnables) await runnable.start();
   }
 
   /** Stops first what creates work, and releases the shards last, so that another process takes them over at once. */
@@ -144,35 +132,8 @@ export class RegionProcess implements RegionService {
   }
 
   private async stopComponents(): Promise<void> {
-    const { components } = this;
-    const { workQueue } = components;
     for (const feed of this.feeds) feed.stop();
-    workQueue.stopReceiving();
-    await components.consumer.stop();
-    await components.transfers.stop();
-    await components.revocation.stop();
-    await components.expiry.stop();
-    await components.typeMover.stop();
-    await components.joining.stop();
-    await components.removals.stop();
-    await Promise.all([components.elections.stop(), components.leaderReturn.stop()]);
-    await components.antiEntropy.stop();
-    await components.clockGuard.stop();
-    await components.mutationLogCleaner.stop();
-    await components.checkpoints.stop();
-    await components.outdatedEntities.stop();
-    const owned = workQueue.owned().flatMap((shard) => {
-      const state = workQueue.stateOf(shard);
-      return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch }] : [];
-    });
-    await components.publisher.stop();
-    // Before the executor forgets its shards: `Ownership` would take them over again.
-    await components.ownership.stop();
-    await components.executor.stop();
-    await components.commitHealth.stop();
-    await components.dependencies.stop();
-    await components.consumerOffsets.save();
-    await components.ownership.release(owned);
+    for (const runnable of this.components.runnables.toReversed()) await runnable.stop();
   }
 
   /** Reads every topic of the local cluster again from its start. Known events are dropped. */
@@ -187,7 +148,7 @@ export class RegionProcess implements RegionService {
 
   /** Calls the handler whenever `types` has grown. */
   onTypesLearned(handler: () => void): void {
-    this.components.context.knownTypes.onLearned(handler);
+    this.typesHandler = handler;
   }
 
   /** Overload control for the requests of clients. */
@@ -211,14 +172,19 @@ export class RegionProcess implements RegionService {
     },
     cursors: (shard: number) => this.shardCursors(shard),
     grantEscrow: (request: EscrowRequest) => this.components.transfers.grant(request),
-    request: (region: string, payload: Uint8Array) =>
-      this.components.consensusRpc.handleRequest(region, payload),
+    request: (region: string, payload: Uint8Array) => this.components.router.handleRequest(region, payload),
     forward: async (payload: Uint8Array) => {
-      const { commandRouter, consensusRpc } = this.components;
+      const { commandRouter, leaders, router } = this.components;
       const message = decodeLocalMessage(payload, this.ports.hashing);
-      return message.kind === 'command'
-        ? commandRouter.handleForwarded(message)
-        : consensusRpc.handleRelayed(message);
+      switch (message.kind) {
+        case 'command':
+          return commandRouter.handleForwarded(message);
+        case 'request':
+          return router.handleRelayed(message.request);
+        case 'notification':
+          leaders.receive(message.region, message.notification, false);
+          return new Uint8Array();
+      }
     },
     relayHeartbeat: (heartbeat: Heartbeat) => this.components.antiEntropy.receiveRelayed(heartbeat),
   };
@@ -429,7 +395,7 @@ export class RegionProcess implements RegionService {
   }
 
   handover(shard: number, to: string, force: boolean): Promise<Handover> {
-    return mapStorageErrors(() => this.components.consensusRpc.handover(shard, to, force));
+    return mapStorageErrors(() => this.components.leaderAdmin.handover(shard, to, force));
   }
 
   strongMembers(): Promise<StrongMembers> {
@@ -453,7 +419,7 @@ export class RegionProcess implements RegionService {
   }
 
   removeRegion(region: string, apply: boolean, waitMillis: number): Promise<RemovalReport> {
-    return mapStorageErrors(() => this.components.removals.remove(region, { apply, waitMillis }));
+    return mapStorageErrors(() => this.components.removalAdmin.remove(region, { apply, waitMillis }));
   }
 
   drainEscrow(to: string, execute: boolean): Promise<EscrowOperationResult> {

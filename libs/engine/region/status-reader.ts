@@ -1,4 +1,5 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
+import { hasStrongType } from '@atoll/core/entity/entity-type.js';
 import type { Admission } from '../writes/admission.js';
 import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
@@ -11,6 +12,7 @@ import type { LinkStatus, LocalStatus, ServiceStatus } from '../ports/service.js
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { OperationsReader } from './operations-reader.js';
+import type { ProtocolVersions } from '../declarations/protocol-versions.js';
 
 export interface StatusReaderParts {
   readonly workQueue: WorkQueue;
@@ -23,6 +25,7 @@ export interface StatusReaderParts {
   readonly admission: Pick<Admission, 'inProgress'>;
   readonly leaders: Pick<LeaderTracker, 'activeLeaderOf'>;
   readonly operations: OperationsReader;
+  readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
 }
 
 /** Reads the status of a process for operators: its shards, its links, its backlogs. */
@@ -91,7 +94,7 @@ export class StatusReader {
     const counts = new Map([log.identity.region, ...peers.regions, 'none'].map((leader) => [leader, 0]));
     for (const shard of owned) {
       const state = workQueue.stateOf(shard);
-      if (!state || (!this.context.knownTypes.hasStrong && state.strong.isUnused)) continue;
+      if (!state || (!hasStrongType(this.context.userTypes) && state.strong.isUnused)) continue;
       const leader = leaders.activeLeaderOf(state) ?? 'none';
       counts.set(leader, (counts.get(leader) ?? 0) + 1);
     }
@@ -118,7 +121,7 @@ export class StatusReader {
       behindThere,
       publishBacklog: publisher.backlog(region),
       incompatibleTypes: agreement.incompatibleWith(region),
-      incompatibleVersion: this.context.protocolVersions.refusalOf(region) ?? null,
+      incompatibleVersion: this.parts.protocolVersions.refusalOf(region) ?? null,
     };
   }
 

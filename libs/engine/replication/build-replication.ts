@@ -1,6 +1,7 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { Runnable } from '../runtime/runnable.js';
 import { AckTracker } from './acks.js';
 import { Consumer } from './consumer.js';
 import { ConsumerOffsets } from './consumer-offsets.js';
@@ -25,13 +26,23 @@ export function buildReplication(
   const missing = new MissingRanges({ limits, isReporting });
   const receiver = new Receiver(context, { proofs, workQueue, missing, policies });
   const consumerOffsets = new ConsumerOffsets(context);
+  const consumer = new Consumer(context, { receiver, consumerOffsets, owners });
+  const consuming: Runnable = {
+    start: () => consumer.start(),
+    stop() {
+      // First, because the consumer may wait for room in the queue.
+      workQueue.stopReceiving();
+      return consumer.stop();
+    },
+  };
   return {
     peerTracker,
     proofs,
     missing,
     receiver,
     consumerOffsets,
-    consumer: new Consumer(context, { receiver, consumerOffsets, owners }),
+    consumer,
+    consuming,
     publisher: new Publisher(context, { proofs, peerTracker }),
     ackTracker: new AckTracker(context),
     /** The events of a shard that every region has applied. */

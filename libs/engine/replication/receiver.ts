@@ -24,7 +24,7 @@ export interface ReceiverParts {
   readonly policies: ComparedPolicies;
 }
 
-/** The part of `PolicyAgreement` that decides about events (PROTOCOL §12). */
+/** The part of `ComparisonResults` that decides about events (PROTOCOL §12). */
 export interface ComparedPolicies {
   /** Whether events of this type from this region are refused because the policies differ. */
   isRefused(region: string, type: string): boolean;

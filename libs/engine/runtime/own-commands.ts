@@ -6,7 +6,8 @@ export type SubmitCommand = (command: Command, maxWaitMillis: number) => Promise
 
 /**
  * Commands that the region sends to itself, such as the expiry of a reservation. Escrow and membership send them; the
- * write API, which itself needs escrow and membership, handles them.
+ * write API, which itself needs escrow and membership, handles them. This cycle is the reason why the handler is attached after
+ * construction.
  */
 export class OwnCommands {
   private handler: SubmitCommand = () =>

@@ -1,8 +1,6 @@
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
-import type { KnownTypes } from '../declarations/known-types.js';
-import type { ProtocolVersions } from '../declarations/protocol-versions.js';
 import type { ProgressSignal } from './signal.js';
 
 /** What all components of a region process share. Everything else that a component needs is a named argument of its own. */
@@ -11,8 +9,6 @@ export interface RegionContext
   readonly identity: RegionIdentity;
   /** The regions whose events are stored: all members, and those that were closed. */
   readonly origins: readonly string[];
-  readonly protocolVersions: ProtocolVersions;
-  readonly knownTypes: KnownTypes;
   /** The types that clients can name. The map grows, see `KnownTypes`. */
   readonly userTypes: EntityTypes;
   /** The same types, and those of the service itself. */

@@ -1,0 +1,200 @@
+import { withoutSchemas } from '../crdt/from-description.js';
+import { canonicalText } from '../encoding/canonical-json.js';
+import type { Json } from '../encoding/json.js';
+import type { EntityTypes } from './entity-type.js';
+import {
+  findDifferences,
+  joinDescriptions,
+  joinPolicies,
+  type FieldDescription,
+  type TypeDescription,
+} from './type-compatibility.js';
+
+/*
+ * Decides what a region stores of the descriptions of another one (PROTOCOL §12), in this order:
+ *
+ * 1. `withinLimits` drops the types and fields for which there is no room.
+ * 2. `learnedFrom` marks the fields as learned, and notes what the other region declares.
+ * 3. `withoutLoneRevisions` keeps a single region from replacing a declared policy.
+ * 4. `isNew` drops what is stored already.
+ */
+
+/** Length of the descriptions that a process keeps of each other region, to compare them (INV-15). A type usually has 1,000 characters. */
+export const descriptionsLengthMax = 16 * 1024 * 1024;
+
+/*
+ * Beyond these limits, nothing is learned from other regions. What a faulty region describes is stored for ever and passed on, and
+ * regions apply each other's events only after they have compared their descriptions. So the limits are well below what a
+ * response can hold, and what other regions keep.
+ */
+const typesMax = 1_000;
+const fieldsMax = 1_000;
+const typeLengthMax = 1024 * 1024;
+const learnedLengthMax = descriptionsLengthMax / 2;
+
+/** What a process knows before it learns. Each map is by the name of the type. */
+export interface TypeKnowledge {
+  /** What the code of this region declares. */
+  readonly declared: EntityTypes;
+  /** The declared types and the learned ones. */
+  readonly known: EntityTypes;
+  /** Everything that the database of this region describes. */
+  readonly stored: ReadonlyMap<string, TypeDescription>;
+}
+
+/**
+ * Learns what another region declares, or has learned itself.
+ *
+ * @returns `accepted`: the descriptions as far as there is room for them. `added`: what has to be stored
+ */
+export function learnFromRegion(
+  knowledge: TypeKnowledge,
+  region: string,
+  descriptions: readonly TypeDescription[],
+): { readonly accepted: readonly TypeDescription[]; readonly added: readonly TypeDescription[] } {
+  const accepted = withinLimits(knowledge, region, descriptions);
+  return { accepted, added: additions(knowledge, region, accepted) };
+}
+
+/**
+ * Learns the description in an event. The event may be old, so it says nothing about what the code of its region declares now.
+ *
+ * @returns what has to be stored; nothing if the type differs as a whole
+ */
+export function learnFromEvent(
+  knowledge: TypeKnowledge,
+  region: string,
+  description: TypeDescription,
+): readonly TypeDescription[] {
+  const before = knowledge.stored.get(description.name);
+  // First, because `withinLimits` measures all stored descriptions.
+  if (!isNew(before, learnedFrom(undefined, description))) return [];
+  if (before && findDifferences(before, description).some(({ field }) => field === undefined)) return [];
+  return additions(knowledge, undefined, withinLimits(knowledge, region, [description]));
+}
+
+/** Whether a description gives a field of the one before another policy. */
+export function replacesPolicy(before: TypeDescription | undefined, { fields }: TypeDescription): boolean {
+  const fieldsBefore = fieldsOf(before);
+  return Object.entries(fields).some(
+    ([name, { revision }]) => fieldsBefore.has(name) && fieldsBefore.get(name)?.revision !== revision,
+  );
+}
+
+/** The descriptions, one per type, without the types and fields for which there is no room. */
+function withinLimits(
+  { known, stored }: TypeKnowledge,
+  region: string,
+  descriptions: readonly TypeDescription[],
+): readonly TypeDescription[] {
+  const accepted: TypeDescription[] = [];
+  let typesLeft = typesMax - known.size;
+  let lengthLeft = learnedLengthMax - lengthOf([...stored.values()]);
+  for (const description of new Map(descriptions.map((one) => [one.name, one])).values()) {
+    if (!known.has(description.name)) {
+      if (typesLeft <= 0) continue;
+      typesLeft -= 1;
+    }
+    const before = stored.get(description.name);
+    const room = Math.min(lengthLeft, typeLengthMax - lengthOf(before));
+    const merged = joinDescriptions(before, learnedFrom(region, description));
+    const { fields, length } = fieldsThatFit(description, { before, merged, room });
+    lengthLeft -= length;
+    accepted.push({ ...description, fields });
+  }
+  return accepted;
+}
+
+/**
+ * The fields of a description that can be stored, and by how many characters they lengthen the stored one.
+ *
+ * `before`: the stored description. `merged`: the same with all fields of this one. `room`: the characters that it may grow by.
+ */
+function fieldsThatFit(
+  description: TypeDescription,
+  { before, merged, room }: { before: TypeDescription | undefined; merged: TypeDescription; room: number },
+): { readonly fields: TypeDescription['fields']; readonly length: number } {
+  const fieldsBefore = fieldsOf(before);
+  const fields: [string, FieldDescription][] = [];
+  let count = fieldsBefore.size;
+  let length = 0;
+  for (const [name, field] of Object.entries(description.fields)) {
+    const isAdded = !fieldsBefore.has(name);
+    const growth =
+      lengthOf(merged.fields[name]) - lengthOf(fieldsBefore.get(name)) + (isAdded ? name.length : 0);
+    const fits = length + growth <= room && (!isAdded || count < fieldsMax);
+    if (growth > 0 && !fits) continue;
+    fields.push([name, field]);
+    length += Math.max(0, growth);
+    if (isAdded) count += 1;
+  }
+  return { fields: Object.fromEntries(fields), length };
+}
+
+function additions(
+  knowledge: TypeKnowledge,
+  region: string | undefined,
+  accepted: readonly TypeDescription[],
+): readonly TypeDescription[] {
+  return accepted
+    .map((description) => withoutLoneRevisions(knowledge, learnedFrom(region, description)))
+    .filter((description) => isNew(knowledge.stored.get(description.name), description));
+}
+
+/**
+ * The description as the database of another region stores it.
+ *
+ * @param region `undefined`: it is not known what the code of the describing region declares
+ */
+function learnedFrom(region: string | undefined, { fields, ...type }: TypeDescription): TypeDescription {
+  const learned = Object.entries(fields).map(([name, field]): [string, FieldDescription] => {
+    const { policy, fallback, isLearned, revision, declared = isLearned === true ? null : policy } = field;
+    return [
+      name,
+      {
+        policy,
+        fallback,
+        isLearned: true,
+        ...(region !== undefined && { others: { [region]: declared } }),
+        ...(revision !== undefined && { revision }),
+      },
+    ];
+  });
+  return { ...type, fields: Object.fromEntries(learned) };
+}
+
+/**
+ * A revision means that one region took the policy of another. So it replaces a policy that the code of this region declares only
+ * when two other regions declare the new one. Until then the field is disputed, and keeps its values.
+ */
+function withoutLoneRevisions(
+  { declared, stored }: TypeKnowledge,
+  learned: TypeDescription,
+): TypeDescription {
+  const fieldsBefore = fieldsOf(stored.get(learned.name));
+  const fields = Object.entries(learned.fields).map(([name, field]): [string, FieldDescription] => {
+    const own = declared.get(learned.name)?.fields.get(name)?.policy.description;
+    const before = fieldsBefore.get(name);
+    if (own === undefined || !before) return [name, field];
+    const isAlike = (policy: Json): boolean => joinPolicies(field.policy, policy) !== undefined;
+    if (isAlike(withoutSchemas(own)) || isAlike(before.policy)) return [name, field];
+    const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
+    const { revision: _revision, ...disputed } = field;
+    return [name, declaring.length >= 2 ? field : disputed];
+  });
+  return { ...learned, fields: Object.fromEntries(fields) };
+}
+
+/** Whether a description has something that the one before lacks. */
+function isNew(before: TypeDescription | undefined, description: TypeDescription): boolean {
+  return !before || canonicalText(joinDescriptions(before, description)) !== canonicalText(before);
+}
+
+/** As a map, because another region may give a field the name of a property of `Object`. */
+function fieldsOf(description: TypeDescription | undefined): ReadonlyMap<string, FieldDescription> {
+  return new Map(Object.entries(description?.fields ?? {}));
+}
+
+function lengthOf(json: Json | undefined): number {
+  return json === undefined ? 0 : canonicalText(json).length;
+}

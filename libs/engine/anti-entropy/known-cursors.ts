@@ -1,0 +1,26 @@
+import type { Actor } from '@atoll/core/clocks/dot.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import type { RegionCursorRow } from '../ports/event-log.js';
+
+/** Committed cursors of all shards, read from the database after `beganMillis`. */
+export interface CursorReading {
+  readonly beganMillis: number;
+  readonly shards: ReadonlyMap<number, readonly RegionCursorRow[]>;
+}
+
+/**
+ * Committed cursors of the whole region: from memory for owned shards, else as last read from the database.
+ * Cursors only grow, so an old value is never too high.
+ */
+export class KnownCursors {
+  /** By shard. `RegionCursors` reads them. */
+  lastRead: CursorReading['shards'] = new Map();
+
+  constructor(private readonly workQueue: Pick<WorkQueue, 'stateOf'>) {}
+
+  seqOf(shard: number, actor: Actor, which: 'stored' | 'applied'): number {
+    const state = this.workQueue.stateOf(shard);
+    if (state) return state.cursors.get(actor)?.[which] ?? 0;
+    return this.lastRead.get(shard)?.find((row) => row.actor === actor)?.[which] ?? 0;
+  }
+}

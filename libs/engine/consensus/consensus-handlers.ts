@@ -1,0 +1,84 @@
+import { latestOf } from '@atoll/core/consensus/membership.js';
+import { isMembership, parseProposal } from '@atoll/core/consensus/records.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
+import type { RequestHandlers } from '../protocol/request-router.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { Elections } from './elections.js';
+import type { KnownMemberships } from './known-memberships.js';
+import type { LeaderTracker } from './leader-tracker.js';
+import type { StrongCommands } from './strong-commands.js';
+import type { StrongReadRpc } from './strong-read-rpc.js';
+import type { TypeMover } from './type-mover.js';
+
+export interface ConsensusHandlersParts {
+  readonly elections: Elections;
+  readonly leaders: Pick<LeaderTracker, 'leaderOf'>;
+  readonly memberships: Pick<KnownMemberships, 'systemShard'>;
+  readonly strongCommands: Pick<StrongCommands, 'confirm' | 'serveCommand'>;
+  readonly strongReadRpc: Pick<StrongReadRpc, 'serve'>;
+  readonly typeMover: Pick<TypeMover, 'begin' | 'modeAt'>;
+}
+
+/** The requests about elections, strong commands and reads, and moves of types. */
+export function consensusHandlers(
+  { identity: { region, actor } }: RegionContext,
+  { elections, leaders, memberships, strongCommands, strongReadRpc, typeMover }: ConsensusHandlersParts,
+) {
+  return {
+    prevote: { execute: ({ epoch, candidate }, state) => elections.handlePreVote(state, epoch, candidate) },
+    promise: { execute: ({ epoch }, state) => elections.handlePromise(state, epoch) },
+    confirm: {
+      async execute(request, state) {
+        if (isReplaced(state.actors, request.actor))
+          throw new OperatingError('database_replaced', 'the region of this leader uses another database');
+        return { kind: 'confirmed', promised: await strongCommands.confirm(state), actor };
+      },
+    },
+    status: {
+      execute(_request, state) {
+        const { consensus, decided } = state.strong;
+        const leader = leaders.leaderOf(state);
+        return { kind: 'status', promised: consensus.promised, decided: decided.epoch, leader };
+      },
+    },
+    campaign: {
+      action: ({ shard }) => ({ action: 'HandOver', target: { shard, to: region } }),
+      authorize({ stopped }) {
+        if (stopped !== undefined)
+          throw new OperatingError('invalid_request', 'only an operator can declare a region as stopped');
+      },
+      async execute({ stopped }, state) {
+        return { kind: 'leader', region, epoch: await elections.campaign(state, stopped) };
+      },
+    },
+    handover: {
+      action: ({ shard, to, force }) => ({ action: 'HandOver', target: { shard, to, force } }),
+      async execute({ to, force }, state) {
+        return { kind: 'leader', ...(await elections.handOver(state, to, force)) };
+      },
+    },
+    command: {
+      action({ shard, command }) {
+        if (shard !== memberships.systemShard || !isMembership(command.entity)) return undefined;
+        const proposed = parseProposal(command.operations[0]);
+        return {
+          action: 'ChangeMembers',
+          target: { members: proposed && latestOf(proposed).members.join() },
+        };
+      },
+      async execute({ shard, command, waitMillis }) {
+        return { kind: 'outcome', outcome: await strongCommands.serveCommand(shard, command, waitMillis) };
+      },
+    },
+    read: {
+      serve: (request) => strongReadRpc.serve(request, true),
+      serveRelayed: (request) => strongReadRpc.serve(request, false),
+    },
+    move: {
+      action: ({ shard, type, to }) => ({ action: 'MoveType', target: { shard, type, to } }),
+      execute: (request, state) => typeMover.begin(state, request),
+    },
+    mode: { execute: ({ type }, state) => typeMover.modeAt(state, type) },
+  } satisfies RequestHandlers;
+}

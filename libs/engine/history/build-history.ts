@@ -1,0 +1,42 @@
+import type { Declarations } from '../declarations/build-declarations.js';
+import type { OwnedShards } from '../executor/build-executor.js';
+import type { Replication } from '../replication/build-replication.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { Runnable } from '../runtime/runnable.js';
+import type { ShardMemory } from '../shard/build-shard-memory.js';
+import { EntityCheckpoints } from './entity-checkpoints.js';
+import { MutationLogCleaner } from './mutation-log-cleaner.js';
+import { OutdatedEntities } from './outdated-entities.js';
+
+/** Works on what is stored, outside of batches: makes checkpoints, computes outdated entities again, deletes old mutation records. */
+export function buildHistory(
+  context: RegionContext,
+  {
+    owned: { workQueue, horizon },
+    memory: { entities },
+    declarations: { knownTypes },
+    replication: { stable },
+  }: {
+    readonly owned: OwnedShards;
+    readonly memory: ShardMemory;
+    readonly declarations: Declarations;
+    readonly replication: Replication;
+  },
+) {
+  const cleaner = new MutationLogCleaner(context, { workQueue, stable, horizon });
+  const checkpoints = new EntityCheckpoints(context, { workQueue, entities, stable, knownTypes });
+  const outdatedEntities = new OutdatedEntities(context, workQueue);
+  const runnable: Runnable = {
+    start() {
+      cleaner.start();
+      checkpoints.start();
+      outdatedEntities.start();
+    },
+    async stop() {
+      await cleaner.stop();
+      await checkpoints.stop();
+      await outdatedEntities.stop();
+    },
+  };
+  return { checkpoints, outdatedEntities, runnable };
+}

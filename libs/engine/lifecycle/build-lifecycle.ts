@@ -1,0 +1,65 @@
+import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
+import type { Consensus } from '../consensus/build-consensus.js';
+import type { Escrow } from '../escrow/build-escrow.js';
+import type { OwnedShards } from '../executor/build-executor.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { Replication } from '../replication/build-replication.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { Runnable } from '../runtime/runnable.js';
+import { ActorChanges } from './actor-changes.js';
+import { Joining } from './joining.js';
+import { KafkaBacklog } from './kafka-backlog.js';
+import { lifecycleHandlers } from './lifecycle-handlers.js';
+import { Removals } from './removals.js';
+import { ShardRemovals } from './shard-removals.js';
+import { Successions } from './successions.js';
+
+/** Lets the database of this region join, accepts the new databases of other regions, and continues without removed regions. */
+export function buildLifecycle(
+  context: RegionContext,
+  {
+    owned: { owners, workQueue },
+    replication: { consumer, peerTracker, receiver },
+    antiEntropy: { antiEntropy, dependencies },
+    escrow: { expiry },
+    consensus: { leaders, memberships },
+    requests,
+  }: {
+    readonly owned: OwnedShards;
+    readonly replication: Replication;
+    readonly antiEntropy: AntiEntropyComponents;
+    readonly escrow: Escrow;
+    readonly consensus: Consensus;
+    readonly requests: PeerRequests;
+  },
+) {
+  const actorChanges = new ActorChanges(context, { receiver, dependencies });
+  const kafkaBacklog = new KafkaBacklog(context, { consumer, receiver });
+  const successions = new Successions(context, { actorChanges, kafkaBacklog, peerTracker });
+  const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
+  const joining = new Joining(context, {
+    workQueue,
+    owners,
+    antiEntropy,
+    actorChanges,
+    kafkaBacklog,
+    requests,
+    memberships,
+    leaders,
+    peerTracker,
+    onJoined: () => expiry.acquired(),
+  });
+  const removals = new Removals(context, { workQueue, antiEntropy, shardRemovals, requests });
+  const runnable: Runnable = {
+    start: () => removals.start(),
+    async stop() {
+      await joining.stop();
+      await removals.stop();
+    },
+  };
+  return {
+    joining,
+    handlers: lifecycleHandlers(context, { successions, shardRemovals, peerTracker }),
+    runnable,
+  };
+}

@@ -1,0 +1,86 @@
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { EventLog } from '../ports/event-log.js';
+import { actorsMax, type DatabaseResponse } from '../protocol/messages.js';
+import type { RequestHandlers } from '../protocol/request-router.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
+import { mapStorageErrors } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { ShardRemovals } from './shard-removals.js';
+import type { Successions } from './successions.js';
+
+export interface LifecycleHandlersParts {
+  readonly successions: Pick<Successions, 'handle'>;
+  readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
+  readonly peerTracker: Pick<PeerTracker, 'renewalsOf'>;
+}
+
+/** The requests of regions that check their database, join, or remove another region. */
+export function lifecycleHandlers(
+  { log }: RegionContext,
+  { successions, shardRemovals, peerTracker }: LifecycleHandlersParts,
+) {
+  return {
+    database: { serve: (_request, region) => mapStorageErrors(() => databaseOf(region, log, peerTracker)) },
+    join: {
+      authorize({ succession }, region) {
+        const owner = regionOf(succession.actor);
+        if (owner !== region)
+          throw new OperatingError('permission_denied', `only region '${owner}' can ask for its database`);
+      },
+      execute: ({ succession, lastSeqs }, state) => successions.handle(state, succession, lastSeqs),
+    },
+    remove: {
+      action: ({ shard, region }) => ({ action: 'RemoveRegion', target: { shard, removed: region } }),
+      authorize() {
+        throw new OperatingError(
+          'permission_denied',
+          'only an operator of this region can remove another one',
+        );
+      },
+      execute: ({ region, actors }, state) => shardRemovals.remove(state, region, actors),
+    },
+    removal: { execute: ({ region }, state) => shardRemovals.removal(state, region) },
+  } satisfies RequestHandlers;
+}
+
+/** What this region knows about the databases of another one. @throws LogUnavailable */
+async function databaseOf(
+  region: string,
+  log: EventLog,
+  peerTracker: LifecycleHandlersParts['peerTracker'],
+): Promise<DatabaseResponse> {
+  const owners = await log.owners();
+  const endedIn = new Map(owners.map(({ shard, actors }) => [shard, actors.lastSeqs]));
+  const streams = [...(await log.cursors())].flatMap(([shard, rows]) => {
+    const stored = new Map(rows.map(({ actor, stored: seq, hash }) => [actor, { seq, hash }]));
+    const ended = endedIn.get(shard);
+    return [...new Set([...stored.keys(), ...(ended?.keys() ?? [])])]
+      .filter((actor) => regionOf(actor) === region || ended?.has(actor) === true)
+      .map((actor) => {
+        const last = stored.get(actor) ?? { seq: 0, hash: '' };
+        const end = ended?.get(actor);
+        return { shard, actor, ...last, ...(end !== undefined && { end }) };
+      })
+      .filter(({ seq, end }) => seq > 0 || end !== undefined);
+  });
+  const accepted = owners.flatMap((owner) => owner.actors.successions.get(region) ?? []);
+  // Each shard accepts for itself, so some may not have accepted the latest one yet.
+  const succession = accepted.find((one) => !accepted.some(({ replaces }) => replaces.includes(one.actor)));
+  const renewals = peerTracker.renewalsOf(region);
+  const removed = new Map<string, Set<Actor>>();
+  for (const { actors } of owners)
+    for (const [one, removal] of actors.removed) {
+      const all = getOrPut(removed, one, () => new Set<Actor>());
+      for (const actor of removal.actors) all.add(actor);
+    }
+  return {
+    kind: 'database',
+    streams,
+    renewals,
+    succession,
+    // A faulty region can have named more databases than a response may have.
+    removed: [...removed].map(([one, actors]) => [one, [...actors].slice(0, actorsMax)]),
+  };
+}
