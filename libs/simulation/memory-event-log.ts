@@ -121,7 +121,8 @@ export class MemoryEventLog implements EventLog {
     return lost.sort((a, b) => a - b);
   }
 
-  async release(shards: readonly OwnedShard[]): Promise<void> {
+  async release(shards: readonly OwnedShard[], stoppedProcess?: string): Promise<void> {
+    if (stoppedProcess !== undefined) this.database.processes.delete(stoppedProcess);
     for (const { shard, ownerEpoch } of shards) {
       const table = this.database.shard(shard);
       if (table.ownerEpoch === ownerEpoch) table.leaseUntilMillis = -Infinity;

@@ -131,7 +131,7 @@ export async function renew(
 const releaseShards: Statement = {
   name: 'atoll_release',
   text: `
-    with ${lockedShards}
+    with ${lockedShards}, stopped as (delete from atoll.process where id = $3)
     update atoll.shard_owner set lease_until = '-infinity'
     from locked join given using (shard)
     where shard_owner.shard = locked.shard and shard_owner.owner_epoch = given.owner_epoch`,
@@ -171,8 +171,12 @@ export async function saveActors(
   return rows.length > 0;
 }
 
-export async function release(connections: Connections, shards: readonly OwnedShard[]): Promise<void> {
-  await connections.run(releaseShards, shardArrays(shards));
+export async function release(
+  connections: Connections,
+  shards: readonly OwnedShard[],
+  stoppedProcess?: string,
+): Promise<void> {
+  await connections.run(releaseShards, [...shardArrays(shards), stoppedProcess ?? null]);
 }
 
 const readStillOwned: Statement = {

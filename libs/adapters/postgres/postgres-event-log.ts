@@ -214,7 +214,8 @@ export class PostgresEventLog implements EventLog {
   readonly renew: EventLog['renew'] = (...args) => mapErrors(ownership.renew(this.pools.brief, ...args));
   readonly countRenewal: EventLog['countRenewal'] = () =>
     mapErrors(ownership.countRenewal(this.pools.brief, this.identity.actor));
-  readonly release: EventLog['release'] = (shards) => mapErrors(ownership.release(this.pools.brief, shards));
+  readonly release: EventLog['release'] = (...args) =>
+    mapErrors(ownership.release(this.pools.brief, ...args));
   readonly stillOwned: EventLog['stillOwned'] = (shards) =>
     mapErrors(ownership.stillOwned(this.pools.brief, shards));
   readonly owners: EventLog['owners'] = () =>

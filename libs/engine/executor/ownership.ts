@@ -73,10 +73,13 @@ export class Ownership {
     this.parts.owners.makeChanges();
   }
 
-  /** Ends the leases of shards. Call it after the executor has stopped: no transaction of this process is in progress then. */
+  /**
+   * Ends the leases of shards, and removes this process from the live ones: the others would leave its share free for the time of
+   * a lease. Call it after the executor has stopped: no transaction of this process is in progress then.
+   */
   async release(owned: readonly { readonly shard: number; readonly ownerEpoch: number }[]): Promise<void> {
     try {
-      if (owned.length > 0) await this.context.log.release(owned);
+      await this.context.log.release(owned, this.process.id);
     } catch (error) {
       if (!isStorageError(error)) throw error;
     }

@@ -313,8 +313,15 @@ export interface EventLog {
    * until it is certain that no commits were lost. The number does not grow then: it would hide the loss
    */
   countRenewal(): Promise<{ readonly renewals: number; readonly isServerChecked: boolean } | undefined>;
-  /** Ends the leases of shards at once, so that other processes can take them over. */
-  release(shards: readonly { readonly shard: number; readonly ownerEpoch: number }[]): Promise<void>;
+  /**
+   * Ends the leases of shards at once, so that other processes can take them over.
+   *
+   * @param stoppedProcess the id of the calling process, if it stops. `processes` does not list it any more
+   */
+  release(
+    shards: readonly { readonly shard: number; readonly ownerEpoch: number }[],
+    stoppedProcess?: string,
+  ): Promise<void>;
   /** Returns those of the shards that this process still owns at the given epoch. */
   stillOwned(
     shards: readonly { readonly shard: number; readonly ownerEpoch: number }[],

@@ -112,6 +112,17 @@ export function ownershipContract(opened: Opened): void {
     for (const row of listed) expect(row.ageMillis).toBeGreaterThanOrEqual(0);
   });
 
+  test('lists a process that releases shards, until it says that it stops', async () => {
+    const { log, other } = opened();
+    await log.renew(processA, [], longLeaseMillis);
+    await other.renew(processB, [], longLeaseMillis);
+    const listed = async (): Promise<string[]> => (await other.processes()).map(({ id }) => id);
+    await log.release([]);
+    expect(await listed()).toEqual([processA.id, processB.id]);
+    await log.release([], processA.id);
+    expect(await listed()).toEqual([processB.id]);
+  });
+
   test('raises the owner epoch and returns the committed fence', async () => {
     const { log } = opened();
     const fence = await owned(log);
