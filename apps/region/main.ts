@@ -75,7 +75,7 @@ function replaceSecretsOnSignal(starting: Promise<RunningRegion>, log: Log): voi
     previous = previous.then(async () => {
       try {
         const region = await starting;
-        await region.replaceSecrets(await readSettings(process.env));
+        await region.secrets.replace(await readSettings(process.env));
         log('info', 'the tokens and keys of the settings are in use');
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);

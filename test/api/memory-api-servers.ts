@@ -1,14 +1,16 @@
+import { Global, Module, type DynamicModule } from '@nestjs/common';
 import type { NestFastifyApplication } from '@nestjs/platform-fastify';
-import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { Atoll } from '@atoll/schema';
 import { limitsDefault, timingDefault, type Limits } from '@atoll/engine/ports/limits.js';
-import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { AccessToken } from '@atoll/region/config/settings.js';
-import { AuthenticationFailures } from '@atoll/region/operations/authentication-failures.js';
+import type { GuardedPorts, RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
+import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
+import type { AccessToken, Settings } from '@atoll/region/config/settings.js';
 import { BearerTokens } from '@atoll/region/operations/bearer-tokens.js';
 import { CallAuthenticator, type CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
-import { createPrometheusTelemetry, type PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
+import type { PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
+import type { PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
 import { FixedLinks } from '@atoll/simulation/links.js';
@@ -17,11 +19,30 @@ import { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryNetwork } from '@atoll/simulation/memory-peers.js';
+import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
 import { MemoryTransport } from '@atoll/simulation/memory-transport.js';
 import type { AuditLine } from '@atoll/engine/runtime/audited.js';
-import { createRegionApi, type RegionApi } from '@atoll/region/operations/region-api.js';
-import { closeApiServer, createApiServer } from '@atoll/region/create-api-server.js';
-import { grpcServerOptions } from '@atoll/region/grpc/grpc-server.js';
+import type { RegionApi } from '@atoll/region/operations/region-api.js';
+import { SettingsModule, type ProcessHost } from '@atoll/region/config/settings.module.js';
+import { createApplication } from '@atoll/region/create-application.js';
+import { GrpcServer } from '@atoll/region/grpc/grpc-server.js';
+import { GrpcModule } from '@atoll/region/grpc/grpc.module.js';
+import { HttpModule } from '@atoll/region/http/http.module.js';
+import {
+  AUDIT,
+  CERTIFICATES,
+  DECLARED_TYPES,
+  ENGINE,
+  ENGINE_CONFIG,
+  ENGINE_PORTS,
+  HOST,
+  PEER_SERVICE,
+  REGION_API,
+  REPORT_ERROR,
+  SETTINGS,
+  TELEMETRY,
+} from '@atoll/region/injection-tokens.js';
+import { TelemetryModule } from '@atoll/region/telemetry/telemetry.module.js';
 import { freePort } from './free-port.js';
 import { apiDeclaration } from './declaration.js';
 
@@ -42,13 +63,32 @@ export interface MemoryApiServer {
   readonly api: RegionApi;
   readonly process: RegionProcess;
   readonly tokens: BearerTokens;
-  readonly failures: AuthenticationFailures;
   readonly telemetry: PrometheusTelemetry;
   /** Unexpected errors, which clients see as `internal`. */
   readonly reported: unknown[];
   /** Lines of the audit. */
   readonly audited: AuditLine[];
 }
+
+/** The API of `AppModule`, without its adapters. */
+@Module({ imports: [HttpModule, GrpcModule] })
+class MemoryAppModule {}
+
+/** Takes the place of `EngineModule`. `MemoryApiServers` adds the ports and the configuration. */
+@Global()
+@Module({
+  providers: [{ provide: ENGINE, inject: [ENGINE_PORTS, ENGINE_CONFIG], useFactory: buildRegion }],
+  exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE],
+})
+class MemoryEngineModule {}
+
+const host: ProcessHost = {
+  log: () => undefined,
+  version: '0.0.0',
+  restart: () => {
+    throw new Error('a region in memory cannot start again');
+  },
+};
 
 /** Two regions with HTTP and gRPC servers on in-memory adapters and real time. Tests need no Postgres or Kafka. */
 export class MemoryApiServers {
@@ -82,7 +122,7 @@ export class MemoryApiServers {
     const all = [...new Set([...regions, ...Object.keys(declarations)])];
     const servers = new MemoryApiServers(all, limits, certificates);
     for (const region of all) await servers.join(region, tokens, declarations[region] ?? apiDeclaration);
-    await Promise.all([...servers.apiServers.values()].map(({ process }) => process.start()));
+    await Promise.all([...servers.apiServers.values()].map(({ app }) => app.get<Region>(ENGINE).start()));
     return servers;
   }
 
@@ -99,27 +139,9 @@ export class MemoryApiServers {
 
   /** Starts HTTP and gRPC on free ports. Returns the HTTP base URL and the gRPC address. */
   async listen(region: string): Promise<{ readonly base: string; readonly grpc: string }> {
-    const { app, api, process, tokens, failures } = this.at(region);
+    const { app } = this.at(region);
     const grpc = `127.0.0.1:${await freePort()}`;
-    app.connectMicroservice(
-      grpcServerOptions({
-        address: grpc,
-        region,
-        tokens,
-        failures,
-        admission: process.admission,
-        isReady: () => api.isReady(),
-        peers: {
-          region,
-          calls: new CallAuthenticator(region, () => memoryCallSecrets),
-          certificates: this.certificates,
-          handlers: process.handlers,
-          onHeartbeat: () => undefined,
-          onAck: () => undefined,
-          onNotification: () => undefined,
-        },
-      }),
-    );
+    app.connectMicroservice(app.get(GrpcServer).options(grpc));
     await app.startAllMicroservices();
     await app.listen(0, '127.0.0.1');
     return { base: await app.getUrl(), grpc };
@@ -131,10 +153,10 @@ export class MemoryApiServers {
   }
 
   async stop(): Promise<void> {
-    for (const { app, api, process } of this.apiServers.values()) {
+    for (const { app, api } of this.apiServers.values()) {
       api.stopFeeds();
-      await process.stop();
-      await closeApiServer(app);
+      await app.get<Region>(ENGINE).stop();
+      await app.close();
     }
   }
 
@@ -143,54 +165,78 @@ export class MemoryApiServers {
     tokens: readonly AccessToken[],
     { entityTypes: types }: Atoll,
   ): Promise<void> {
-    const telemetry = createPrometheusTelemetry(() => undefined);
-    const process = this.processOf(region, telemetry, types);
     const reported: unknown[] = [];
-    const report = (error: unknown): void => void reported.push(error);
     const audited: AuditLine[] = [];
-    const api = createRegionApi({
-      service: process,
-      types,
-      region,
-      members: this.regions,
-      quantiles: (name) => telemetry.quantiles(name),
-      recentLag: telemetry.recentLag,
-      report,
-      audit: (line) => audited.push(line),
-    });
-    const failures = new AuthenticationFailures(telemetry);
-    const bearerTokens = new BearerTokens(tokens);
-    const app = await createApiServer({
-      api,
-      failures,
-      tokens: bearerTokens,
-      admission: process.admission,
-      telemetry,
-      report,
-      log: () => undefined,
-      certificates: this.certificates,
-      version: '0.0.0',
-    });
+    // The providers of a dynamic module replace those of its class.
+    const settings: DynamicModule = {
+      module: SettingsModule,
+      providers: [
+        { provide: SETTINGS, useValue: { region, tokens: [...tokens] } satisfies Partial<Settings> },
+        { provide: HOST, useValue: host },
+        { provide: DECLARED_TYPES, useValue: types },
+        { provide: CERTIFICATES, useFactory: () => this.certificates },
+      ],
+    };
+    const telemetry: DynamicModule = {
+      module: TelemetryModule,
+      providers: [
+        { provide: REPORT_ERROR, useValue: (error: unknown) => void reported.push(error) },
+        { provide: AUDIT, useValue: (line: AuditLine) => void audited.push(line) },
+      ],
+    };
+    const app = await createApplication(
+      { module: MemoryAppModule, imports: [settings, telemetry, this.engineModuleOf(region, types)] },
+      { region, usesTls: this.certificates !== undefined, log: host.log },
+    );
     this.apiServers.set(region, {
       app,
-      api,
-      process,
-      tokens: bearerTokens,
-      failures,
-      telemetry,
+      api: app.get<RegionApi>(REGION_API),
+      process: app.get<Region>(ENGINE).process,
+      tokens: app.get(BearerTokens),
+      telemetry: app.get<PrometheusTelemetry>(TELEMETRY),
       reported,
       audited,
     });
   }
 
-  private processOf(region: string, telemetry: PrometheusTelemetry, types: EntityTypes): RegionProcess {
+  private engineModuleOf(region: string, types: Atoll['entityTypes']): DynamicModule {
+    const config: RegionProcessConfig = {
+      processId: `${region}-1`,
+      address: `${region}:1`,
+      types,
+      members: this.regions,
+      limits: { ...limitsDefault, ...this.limits },
+      timing: timingDefault,
+    };
+    const peerServiceOf = ({ process }: Region): PeerServiceOptions => ({
+      region,
+      calls: new CallAuthenticator(region, () => memoryCallSecrets),
+      handlers: process.handlers,
+      onHeartbeat: () => undefined,
+      onAck: () => undefined,
+      onNotification: () => undefined,
+    });
+    return {
+      module: MemoryEngineModule,
+      providers: [
+        {
+          provide: ENGINE_PORTS,
+          inject: [TELEMETRY],
+          useFactory: (telemetry: PrometheusTelemetry) => this.portsOf(region, config.address, telemetry),
+        },
+        { provide: ENGINE_CONFIG, useValue: config },
+        { provide: PEER_SERVICE, inject: [ENGINE], useFactory: peerServiceOf },
+      ],
+    };
+  }
+
+  private portsOf(region: string, address: string, telemetry: PrometheusTelemetry): GuardedPorts {
     const database = new MemoryDatabase({
       region,
       actor: `${region}~1`,
       shards,
       nowMillis: () => Date.now(),
     });
-    const address = `${region}:1`;
     const handlers = () => this.at(region).process.handlers;
     const peers = this.network.join({
       region,
@@ -204,27 +250,19 @@ export class MemoryApiServers {
         relayHeartbeat: (heartbeat) => handlers().relayHeartbeat(heartbeat),
       },
     });
-    return createRegionProcess(
-      {
-        log: new MemoryEventLog(database),
-        transport: new MemoryTransport(this.clusters, region),
-        peers,
-        localProcesses: peers,
-        auth: testAuth(region),
-        tokenAuth: testTokenAuth(region),
-        hashing: testHashing,
-        random: systemRandom,
-        clock: { ...systemClock, wallMillis: () => systemClock.wallMillis() + this.wallAheadMillis },
-        telemetry,
-      },
-      {
-        processId: `${region}-1`,
-        address,
-        types,
-        members: this.regions,
-        limits: { ...limitsDefault, ...this.limits },
-        timing: timingDefault,
-      },
-    );
+    return {
+      log: new MemoryEventLog(database),
+      database: new MemoryRegionDatabase(database, () => `${region}~2`),
+      transport: new MemoryTransport(this.clusters, region),
+      peers,
+      localProcesses: peers,
+      auth: testAuth(region),
+      tokenAuth: testTokenAuth(region),
+      hashing: testHashing,
+      random: systemRandom,
+      clock: { ...systemClock, wallMillis: () => systemClock.wallMillis() + this.wallAheadMillis },
+      telemetry,
+      restart: host.restart,
+    };
   }
 }

@@ -17,8 +17,8 @@ import type { RegionApi } from '../operations/region-api.js';
 import type { RequestContext } from '../operations/request-context.js';
 import type { Result } from '../operations/result.js';
 import { validate } from '../operations/validation.js';
-import { GRPC_CALL_HANDLER, REGION_API } from '../providers.js';
-import type { GrpcCall, GrpcCallHandler } from './call-handler.js';
+import { REGION_API } from '../injection-tokens.js';
+import { GrpcCallHandler, type GrpcCall } from './call-handler.js';
 import { FeedWriter } from './feed-writer.js';
 import {
   checkCount,
@@ -71,7 +71,7 @@ function checkSize(changes: readonly ChangeMessage[], bytesMax: number, what: st
 export class AtollGrpcController {
   constructor(
     @Inject(REGION_API) private readonly api: RegionApi,
-    @Inject(GRPC_CALL_HANDLER) private readonly calls: GrpcCallHandler,
+    private readonly calls: GrpcCallHandler,
   ) {}
 
   @GrpcMethod('Atoll')

@@ -2,8 +2,11 @@ import { join } from 'node:path';
 import type { ChannelOptions, Server, ServerOptions, ServiceDefinition } from '@grpc/grpc-js';
 import { loadSync, type Options, type PackageDefinition } from '@grpc/proto-loader';
 import { ReflectionService } from '@grpc/reflection';
+import { Inject, Injectable } from '@nestjs/common';
 import { Transport, type GrpcOptions } from '@nestjs/microservices';
 import { headerBytesMax, jsonValuesMax } from '@atoll/api/limits.js';
+import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
+import type { Region } from '@atoll/engine/region/build-region.js';
 import { createCallGuard, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
 import { limitRequestFields } from '@atoll/adapters/grpc/field-limit.js';
 import {
@@ -15,9 +18,13 @@ import { peerRules } from '@atoll/adapters/grpc/peer-rules.js';
 import { peerService, type PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
 import { publicRules } from '@atoll/adapters/grpc/public-rules.js';
 import { protoRoot } from '@atoll/adapters/grpc/proto-path.js';
-import { serverCredentialsOf } from '@atoll/adapters/grpc/tls-certificates.js';
-import { clientRules, type ClientRulesOptions } from './access-rules.js';
+import { serverCredentialsOf, type TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { UnidentifiedConnections } from '@atoll/adapters/grpc/unidentified-connections.js';
+import { CERTIFICATES, ENGINE, PEER_SERVICE, REGION_API, TELEMETRY } from '../injection-tokens.js';
+import { addressOfPeer, AuthenticationFailures } from '../operations/authentication-failures.js';
+import { BearerTokens } from '../operations/bearer-tokens.js';
+import type { RegionApi } from '../operations/region-api.js';
+import { clientRules } from './access-rules.js';
 import { createRejectionInterceptor } from './error-status.js';
 import { healthService } from './health-service.js';
 import { reflectedDefinition } from './reflected-definition.js';
@@ -37,14 +44,6 @@ export function atollProtoPaths(): string[] {
   return ['atoll/v1/atoll.proto', 'grpc/health/v1/health.proto'].map((path) => join(protoRoot(), path));
 }
 
-export interface GrpcServerOptions extends ClientRulesOptions {
-  /** `host:port` */
-  readonly address: string;
-  readonly isReady: () => Promise<boolean>;
-  /** Adds the service for peers to the same port. Its certificates are those of the whole server. */
-  readonly peers?: PeerServiceOptions;
-}
-
 const clientService = 'atoll.v1.Atoll';
 const healthServiceName = 'grpc.health.v1.Health';
 const reflectionServices = [
@@ -52,44 +51,75 @@ const reflectionServices = [
   'grpc.reflection.v1alpha.ServerReflection',
 ];
 
-/** Options of Nest's gRPC server for `atoll.v1`, with health and reflection. */
-export function grpcServerOptions(options: GrpcServerOptions): GrpcOptions {
-  const { address, region, isReady, peers } = options;
-  const withoutToken = publicRules();
-  const rules = new Map<string, ServiceRules>([
-    [clientService, clientRules(options)],
-    ...[healthServiceName, ...reflectionServices].map((service) => [service, withoutToken] as const),
-  ]);
-  if (peers !== undefined) rules.set(peerServiceName, peerRules(peers));
-  const connections = new UnidentifiedConnections(Number(address.slice(address.lastIndexOf(':') + 1)));
-  // Nest passes these to grpc-js. The rejection interceptor must be the first.
-  const interceptors = [
-    createRejectionInterceptor(region),
-    createCallGuard(rules, (peer) => connections.identified(peer)),
-  ];
-  const serverOptions: ServerOptions = { ...peerServerOptions, interceptors };
-  const packageDefinition = limitRequestFields(
-    loadSync(atollProtoPaths(), atollLoaderOptions),
-    jsonValuesMax,
-  );
-  return {
-    transport: Transport.GRPC,
-    options: {
-      package: 'atoll.v1',
-      packageDefinition,
-      url: address,
-      credentials: serverCredentialsOf(peers?.certificates),
-      maxMetadataSize: headerBytesMax,
-      channelOptions: serverOptions as ChannelOptions,
-      onLoadPackageDefinition: (definition: PackageDefinition, server: Server) => {
-        const reflected = reflectedDefinition(atollProtoPaths(), atollLoaderOptions);
-        new ReflectionService(reflected).addToServer(server);
-        server.addService(
-          definition[healthServiceName] as ServiceDefinition,
-          healthService([clientService], isReady),
-        );
-        if (peers !== undefined) server.addService(peerServiceDefinition(), peerService(peers));
+/** Configures Nest's gRPC server: `atoll.v1`, the service for peers, health and reflection, on one port. */
+@Injectable()
+export class GrpcServer {
+  constructor(
+    @Inject(REGION_API) private readonly api: RegionApi,
+    @Inject(ENGINE) private readonly engine: Region,
+    @Inject(PEER_SERVICE) private readonly peerService: PeerServiceOptions,
+    @Inject(CERTIFICATES) private readonly certificates: TlsCertificates | undefined,
+    @Inject(TELEMETRY) private readonly telemetry: Telemetry,
+    private readonly tokens: BearerTokens,
+    private readonly failures: AuthenticationFailures,
+  ) {}
+
+  /** The argument of `app.connectMicroservice`. @param address `host:port` */
+  options(address: string): GrpcOptions {
+    const { api, tokens, failures } = this;
+    const { region } = api;
+    const peers = this.peerOptions();
+    const withoutToken = publicRules();
+    const rules = new Map<string, ServiceRules>([
+      [clientService, clientRules({ region, tokens, failures, admission: this.engine.process.admission })],
+      [peerServiceName, peerRules(peers)],
+      ...[healthServiceName, ...reflectionServices].map((service) => [service, withoutToken] as const),
+    ]);
+    const connections = new UnidentifiedConnections(Number(address.slice(address.lastIndexOf(':') + 1)));
+    // Nest passes these to grpc-js. The rejection interceptor must be the first.
+    const interceptors = [
+      createRejectionInterceptor(region),
+      createCallGuard(rules, (peer) => connections.identified(peer)),
+    ];
+    const serverOptions: ServerOptions = { ...peerServerOptions, interceptors };
+    const packageDefinition = limitRequestFields(
+      loadSync(atollProtoPaths(), atollLoaderOptions),
+      jsonValuesMax,
+    );
+    return {
+      transport: Transport.GRPC,
+      options: {
+        package: 'atoll.v1',
+        packageDefinition,
+        url: address,
+        credentials: serverCredentialsOf(this.certificates),
+        maxMetadataSize: headerBytesMax,
+        channelOptions: serverOptions as ChannelOptions,
+        onLoadPackageDefinition: (definition: PackageDefinition, server: Server) => {
+          const reflected = reflectedDefinition(atollProtoPaths(), atollLoaderOptions);
+          new ReflectionService(reflected).addToServer(server);
+          server.addService(
+            definition[healthServiceName] as ServiceDefinition,
+            healthService([clientService], () => api.isReady()),
+          );
+          server.addService(peerServiceDefinition(), peerService(peers));
+        },
       },
-    },
-  };
+    };
+  }
+
+  private peerOptions(): PeerServiceOptions {
+    const { telemetry, failures } = this;
+    return {
+      ...this.peerService,
+      certificates: this.certificates,
+      onUnauthenticated: (peer) =>
+        failures.record('peer', addressOfPeer(peer), 'the caller did not prove to be a member region'),
+      onRejected: (reason) => telemetry.log('warn', 'rejected a call from a peer', { reason }),
+      onFailed: (call, error) => {
+        telemetry.count('unexpected_errors_total', { during: 'message' });
+        telemetry.log('error', 'an unexpected error: a call of another process ends', { call, error });
+      },
+    };
+  }
 }

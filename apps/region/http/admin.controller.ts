@@ -15,9 +15,9 @@ import {
   typeName,
 } from '@atoll/api/requests.js';
 import type { RegionApi } from '../operations/region-api.js';
-import { REGION_API } from '../providers.js';
-import { Context, Operation, Tag } from './openapi/operation.decorator.js';
-import { Body, Path, Query } from './pipeline/inputs.js';
+import { REGION_API } from '../injection-tokens.js';
+import { Operation, Tag } from './openapi/operation.decorator.js';
+import { ValidBody, ValidHeaders, ValidPath, ValidQuery } from './pipeline/inputs.js';
 
 @Tag('admin')
 @Controller('v1/admin')
@@ -65,7 +65,7 @@ export class AdminController {
     response: responses.quarantine,
     acceptsQuery: true,
   })
-  quarantine(@Query(quarantineQuery) { limit }: z.output<typeof quarantineQuery>) {
+  quarantine(@ValidQuery(quarantineQuery) { limit }: z.output<typeof quarantineQuery>) {
     return this.api.quarantine(limit);
   }
 
@@ -77,7 +77,7 @@ export class AdminController {
     response: responses.discarded,
     acceptsQuery: true,
   })
-  discarded(@Query(quarantineQuery) { limit }: z.output<typeof quarantineQuery>) {
+  discarded(@ValidQuery(quarantineQuery) { limit }: z.output<typeof quarantineQuery>) {
     return this.api.discarded(limit);
   }
 
@@ -102,8 +102,8 @@ export class AdminController {
     errors: ['precondition_failed', 'not_leader', 'no_majority', 'owner_moved', 'clock_out_of_bounds'],
   })
   changeMembers(
-    @Context() request: RequestContext,
-    @Body(membersRequest) body: z.output<typeof membersRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(membersRequest) body: z.output<typeof membersRequest>,
   ) {
     return this.api.changeMembers(request, body);
   }
@@ -117,9 +117,9 @@ export class AdminController {
     errors: ['not_leader', 'no_majority', 'owner_moved'],
   })
   handover(
-    @Context() request: RequestContext,
-    @Path('shard', shardNumber) shard: z.output<typeof shardNumber>,
-    @Body(handoverRequest) body: z.output<typeof handoverRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidPath('shard', shardNumber) shard: z.output<typeof shardNumber>,
+    @ValidBody(handoverRequest) body: z.output<typeof handoverRequest>,
   ) {
     return this.api.handover(request, shard, body);
   }
@@ -135,8 +135,8 @@ export class AdminController {
     errors: ['precondition_failed', 'database_replaced'],
   })
   joinRegion(
-    @Context() request: RequestContext,
-    @Body(joinRegionRequest) body: z.output<typeof joinRegionRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(joinRegionRequest) body: z.output<typeof joinRegionRequest>,
   ) {
     return this.api.joinRegion(request, body);
   }
@@ -162,9 +162,9 @@ export class AdminController {
     errors: ['unknown_type', 'precondition_failed'],
   })
   moveType(
-    @Context() request: RequestContext,
-    @Path('type', typeName) type: z.output<typeof typeName>,
-    @Body(moveTypeRequest) body: z.output<typeof moveTypeRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidPath('type', typeName) type: z.output<typeof typeName>,
+    @ValidBody(moveTypeRequest) body: z.output<typeof moveTypeRequest>,
   ) {
     return this.api.moveType(request, type, body);
   }
@@ -180,8 +180,8 @@ export class AdminController {
     errors: ['precondition_failed', 'owner_moved'],
   })
   removeRegion(
-    @Context() request: RequestContext,
-    @Body(removeRegionRequest) body: z.output<typeof removeRegionRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(removeRegionRequest) body: z.output<typeof removeRegionRequest>,
   ) {
     return this.api.removeRegion(request, body);
   }
@@ -194,8 +194,8 @@ export class AdminController {
     response: responses.escrowOperation,
   })
   drainEscrow(
-    @Context() request: RequestContext,
-    @Body(drainEscrowRequest) body: z.output<typeof drainEscrowRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(drainEscrowRequest) body: z.output<typeof drainEscrowRequest>,
   ) {
     return this.api.drainEscrow(request, body);
   }
@@ -210,8 +210,8 @@ export class AdminController {
     errors: ['precondition_failed'],
   })
   revokeEscrow(
-    @Context() request: RequestContext,
-    @Body(revokeEscrowRequest) body: z.output<typeof revokeEscrowRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(revokeEscrowRequest) body: z.output<typeof revokeEscrowRequest>,
   ) {
     return this.api.revokeEscrow(request, body);
   }

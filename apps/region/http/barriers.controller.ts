@@ -3,9 +3,9 @@ import { barrierToken } from '@atoll/api/requests.js';
 import * as responses from '@atoll/api/responses.js';
 import type { RegionApi } from '../operations/region-api.js';
 import type { RequestContext } from '../operations/request-context.js';
-import { REGION_API } from '../providers.js';
-import { Context, Operation, Tag } from './openapi/operation.decorator.js';
-import { Path } from './pipeline/inputs.js';
+import { REGION_API } from '../injection-tokens.js';
+import { Operation, Tag } from './openapi/operation.decorator.js';
+import { ValidHeaders, ValidPath } from './pipeline/inputs.js';
 
 @Tag('barriers')
 @Controller('v1/barriers')
@@ -33,7 +33,7 @@ export class BarriersController {
     headers: ['Atoll-Max-Wait'],
     errors: ['barrier_not_found'],
   })
-  wait(@Context() request: RequestContext, @Path('token', barrierToken) token: string) {
+  wait(@ValidHeaders() request: RequestContext, @ValidPath('token', barrierToken) token: string) {
     return this.api.awaitBarrier(request, token);
   }
 }

@@ -4,10 +4,10 @@ import * as responses from '@atoll/api/responses.js';
 import type { RequestContext } from '../operations/request-context.js';
 import { conflictId, conflictsQuery, resolveRequest } from '@atoll/api/requests.js';
 import type { RegionApi } from '../operations/region-api.js';
-import { REGION_API } from '../providers.js';
+import { REGION_API } from '../injection-tokens.js';
 import { writeHeaders } from './openapi/request-headers.js';
-import { Context, Operation, writeErrors, Tag } from './openapi/operation.decorator.js';
-import { Body, Path, Query } from './pipeline/inputs.js';
+import { Operation, writeErrors, Tag } from './openapi/operation.decorator.js';
+import { ValidBody, ValidHeaders, ValidPath, ValidQuery } from './pipeline/inputs.js';
 
 @Tag('conflicts')
 @Controller('v1/conflicts')
@@ -23,7 +23,7 @@ export class ConflictsController {
     acceptsQuery: true,
     errors: ['unknown_type', 'unknown_field', 'page_of_other_region'],
   })
-  list(@Query(conflictsQuery) page: z.output<typeof conflictsQuery>) {
+  list(@ValidQuery(conflictsQuery) page: z.output<typeof conflictsQuery>) {
     return this.api.conflicts(page);
   }
 
@@ -46,7 +46,7 @@ export class ConflictsController {
     response: responses.conflict,
     errors: ['conflict_not_found'],
   })
-  get(@Path('conflictId', conflictId) id: string) {
+  get(@ValidPath('conflictId', conflictId) id: string) {
     return this.api.conflict(id);
   }
 
@@ -60,9 +60,9 @@ export class ConflictsController {
     errors: ['conflict_not_found', ...writeErrors],
   })
   resolve(
-    @Context() request: RequestContext,
-    @Path('conflictId', conflictId) id: string,
-    @Body(resolveRequest) body: z.output<typeof resolveRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidPath('conflictId', conflictId) id: string,
+    @ValidBody(resolveRequest) body: z.output<typeof resolveRequest>,
   ) {
     return this.api.resolve(request, id, body);
   }

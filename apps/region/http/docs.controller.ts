@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { Controller, Get, Inject, Res } from '@nestjs/common';
-import { OPENAPI } from '../providers.js';
+import { OPENAPI } from '../injection-tokens.js';
 import type { OpenApiDocument } from './openapi/document.js';
 import { HasRules } from './pipeline/route-rules.js';
 import type { ApiReply } from './pipeline/request.js';

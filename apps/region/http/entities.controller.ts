@@ -12,13 +12,13 @@ import {
   typeName,
 } from '@atoll/api/requests.js';
 import type { RegionApi } from '../operations/region-api.js';
-import { REGION_API } from '../providers.js';
+import { REGION_API } from '../injection-tokens.js';
 import { readHeaders, writeHeaders } from './openapi/request-headers.js';
-import { Context, Operation, readErrors, writeErrors, Tag } from './openapi/operation.decorator.js';
-import { Body, Path, Query } from './pipeline/inputs.js';
+import { Operation, readErrors, writeErrors, Tag } from './openapi/operation.decorator.js';
+import { ValidBody, ValidHeaders, ValidPath, ValidQuery } from './pipeline/inputs.js';
 
-const Type = (): ParameterDecorator => Path('type', typeName);
-const Id = (): ParameterDecorator => Path('id', entityId);
+const PathType = (): ParameterDecorator => ValidPath('type', typeName);
+const PathId = (): ParameterDecorator => ValidPath('id', entityId);
 
 @Tag('entities')
 @Controller('v1/types')
@@ -49,7 +49,7 @@ export class CallerController {
     role: 'read',
     response: responses.caller,
   })
-  get(@Context() request: RequestContext) {
+  get(@ValidHeaders() request: RequestContext) {
     return this.api.caller(request);
   }
 }
@@ -70,9 +70,9 @@ export class EntitiesController {
     errors: ['unknown_type', 'not_caught_up'],
   })
   list(
-    @Context() request: RequestContext,
-    @Type() type: string,
-    @Query(listQuery) page: z.output<typeof listQuery>,
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @ValidQuery(listQuery) page: z.output<typeof listQuery>,
   ) {
     return this.api.list(request, type, page);
   }
@@ -87,9 +87,9 @@ export class EntitiesController {
     errors: readErrors,
   })
   getMany(
-    @Context() request: RequestContext,
-    @Type() type: string,
-    @Body(getManyRequest) body: z.output<typeof getManyRequest>,
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @ValidBody(getManyRequest) body: z.output<typeof getManyRequest>,
   ) {
     return this.api.getMany(request, type, body.ids);
   }
@@ -103,7 +103,7 @@ export class EntitiesController {
     headers: ['If-None-Match', ...readHeaders],
     errors: ['not_found', ...readErrors],
   })
-  get(@Context() request: RequestContext, @Type() type: string, @Id() id: string) {
+  get(@ValidHeaders() request: RequestContext, @PathType() type: string, @PathId() id: string) {
     return this.api.get(request, { type, id });
   }
 
@@ -117,10 +117,10 @@ export class EntitiesController {
     errors: writeErrors,
   })
   change(
-    @Context() request: RequestContext,
-    @Type() type: string,
-    @Id() id: string,
-    @Body(changeRequest) body: z.output<typeof changeRequest>,
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @PathId() id: string,
+    @ValidBody(changeRequest) body: z.output<typeof changeRequest>,
   ) {
     return this.api.change(request, { type, id }, body);
   }
@@ -135,10 +135,10 @@ export class EntitiesController {
     errors: writeErrors,
   })
   patch(
-    @Context() request: RequestContext,
-    @Type() type: string,
-    @Id() id: string,
-    @Body(patchRequest) body: z.output<typeof patchRequest>,
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @PathId() id: string,
+    @ValidBody(patchRequest) body: z.output<typeof patchRequest>,
   ) {
     return this.api.patch(request, { type, id }, body);
   }
@@ -152,7 +152,7 @@ export class EntitiesController {
     headers: writeHeaders,
     errors: writeErrors,
   })
-  remove(@Context() request: RequestContext, @Type() type: string, @Id() id: string) {
+  remove(@ValidHeaders() request: RequestContext, @PathType() type: string, @PathId() id: string) {
     return this.api.remove(request, { type, id });
   }
 
@@ -166,10 +166,10 @@ export class EntitiesController {
     errors: ['unknown_type', 'page_of_other_region'],
   })
   history(
-    @Context() request: RequestContext,
-    @Type() type: string,
-    @Id() id: string,
-    @Query(historyQuery) page: z.output<typeof historyQuery>,
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @PathId() id: string,
+    @ValidQuery(historyQuery) page: z.output<typeof historyQuery>,
   ) {
     return this.api.history(request, { type, id }, page);
   }

@@ -7,7 +7,7 @@ import { feedHeartbeatMillis, feedStallMillisMax } from '@atoll/api/limits.js';
 import { problemOf } from '@atoll/api/problem.js';
 import { toAtollError, type ReportError } from '../operations/to-atoll-error.js';
 import type { RegionApi } from '../operations/region-api.js';
-import { REGION_API, REPORT_ERROR } from '../providers.js';
+import { REGION_API, REPORT_ERROR } from '../injection-tokens.js';
 import {
   EventStreamWriter,
   formatComment,
@@ -16,7 +16,7 @@ import {
 } from './pipeline/event-stream-writer.js';
 import { Operation, Tag } from './openapi/operation.decorator.js';
 import { contextOf, headerOf, type ApiReply, type ApiRequest } from './pipeline/request.js';
-import { Query } from './pipeline/inputs.js';
+import { ValidQuery } from './pipeline/inputs.js';
 
 @Tag('changes')
 @Controller('v1/changes')
@@ -37,7 +37,7 @@ export class FeedController {
     errors: ['unknown_type'],
   })
   async follow(
-    @Query(changesQuery) query: z.output<typeof changesQuery>,
+    @ValidQuery(changesQuery) query: z.output<typeof changesQuery>,
     @Req() request: ApiRequest,
     @Res() reply: ApiReply,
   ): Promise<void> {

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
 import type { Result } from '../operations/result.js';
 import type { RegionApi } from '../operations/region-api.js';
-import { REGION_API, TELEMETRY } from '../providers.js';
+import { REGION_API, TELEMETRY } from '../injection-tokens.js';
 import { Operation, Tag } from './openapi/operation.decorator.js';
 
 const live = z.strictObject({ status: z.literal('live'), region: z.string() }).meta({ id: 'Live' });

@@ -1,13 +1,11 @@
 import type { IncomingMessage } from 'node:http';
-import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import type { FastifyInstance, FastifyRequest, HookHandlerDoneFunction } from 'fastify';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Admission, RequestClass } from '@atoll/engine/writes/admission.js';
 import type { AuthenticationFailures } from '../operations/authentication-failures.js';
 import type { BearerTokens } from '../operations/bearer-tokens.js';
 import { parseJsonBody } from '../operations/parse-json-body.js';
-import type { ReportError } from '../operations/to-atoll-error.js';
-import { ErrorResponseFilter, routeNotFound } from './pipeline/error-response.filter.js';
+import { routeNotFound, type ErrorResponseFilter } from './pipeline/error-response.filter.js';
 import { onClose } from './pipeline/on-close.js';
 import { startOperation } from './pipeline/operation-checks.js';
 import { QueueingDelay } from './pipeline/queueing-delay.js';
@@ -20,21 +18,17 @@ export interface PipelineOptions {
   readonly tokens: BearerTokens;
   readonly failures: AuthenticationFailures;
   readonly admission: Admission;
-  readonly report: ReportError;
+  /** The global filter of the application. It sends an error of any step as a problem. */
+  readonly problems: ErrorResponseFilter;
 }
 
 /** Installs every step that an HTTP request passes, in order. */
 export function installRequestPipeline(
-  app: NestFastifyApplication,
-  { region, tokens, failures, admission, report }: PipelineOptions,
+  fastify: FastifyInstance,
+  { region, tokens, failures, admission, problems }: PipelineOptions,
 ): void {
-  const fastify = app.getHttpAdapter().getInstance() as unknown as FastifyInstance;
   const delay = new QueueingDelay();
   fastify.server.on('connection', (socket) => delay.connectionAccepted(socket));
-
-  // An error in any step is sent as a problem.
-  const problems = new ErrorResponseFilter(region, report);
-  app.useGlobalFilters(problems);
 
   fastify.addHook('onRequest', (request: ApiRequest, reply, done) =>
     attempt(done, () => {

@@ -4,9 +4,9 @@ import { batchRequest, transactionRequest, writeId } from '@atoll/api/requests.j
 import * as responses from '@atoll/api/responses.js';
 import type { RegionApi } from '../operations/region-api.js';
 import type { RequestContext } from '../operations/request-context.js';
-import { REGION_API } from '../providers.js';
-import { Context, Operation, writeErrors, Tag } from './openapi/operation.decorator.js';
-import { Body, Path } from './pipeline/inputs.js';
+import { REGION_API } from '../injection-tokens.js';
+import { Operation, writeErrors, Tag } from './openapi/operation.decorator.js';
+import { ValidBody, ValidHeaders, ValidPath } from './pipeline/inputs.js';
 
 @Tag('entities')
 @Controller('v1/batch')
@@ -21,7 +21,10 @@ export class BatchController {
     response: responses.batch,
     headers: ['Atoll-Session', 'Atoll-Consistency', 'Atoll-Acks', 'Atoll-Max-Wait'],
   })
-  batch(@Context() request: RequestContext, @Body(batchRequest) body: z.output<typeof batchRequest>) {
+  batch(
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(batchRequest) body: z.output<typeof batchRequest>,
+  ) {
     return this.api.batch(request, body.changes);
   }
 }
@@ -41,8 +44,8 @@ export class TransactionsController {
     errors: [...writeErrors, 'cross_partition', 'duplicate_entity'],
   })
   transact(
-    @Context() request: RequestContext,
-    @Body(transactionRequest) body: z.output<typeof transactionRequest>,
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(transactionRequest) body: z.output<typeof transactionRequest>,
   ) {
     return this.api.transact(request, body);
   }
@@ -62,7 +65,7 @@ export class WritesController {
     response: responses.writeStatus,
     errors: ['write_not_found'],
   })
-  get(@Context() request: RequestContext, @Path('mutationId', writeId) id: string) {
+  get(@ValidHeaders() request: RequestContext, @ValidPath('mutationId', writeId) id: string) {
     return this.api.writeStatus(request, id);
   }
 }

@@ -1,19 +1,27 @@
 import { createHash } from 'node:crypto';
+import { Module, type DynamicModule } from '@nestjs/common';
 import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
 import { createJsonLog } from '@atoll/adapters/metrics/json-log.js';
-import { createPrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
-import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
-import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
+import type { RegionPorts, RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
+import type { Region } from '@atoll/engine/region/build-region.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
 import { readSettings } from '@atoll/region/config/read-settings.js';
-import { closeApiServer, createApiServer } from '@atoll/region/create-api-server.js';
-import { grpcServerOptions } from '@atoll/region/grpc/grpc-server.js';
-import type { PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
-import { openAdapters } from '@atoll/region/open-adapters.js';
-import { AuthenticationFailures } from '@atoll/region/operations/authentication-failures.js';
-import { BearerTokens } from '@atoll/region/operations/bearer-tokens.js';
-import { createRegionApi } from '@atoll/region/operations/region-api.js';
+import { SettingsModule, type ProcessHost } from '@atoll/region/config/settings.module.js';
+import { createApplication } from '@atoll/region/create-application.js';
+import { EngineModule } from '@atoll/region/engine/engine.module.js';
+import { GrpcModule } from '@atoll/region/grpc/grpc.module.js';
+import { HttpModule } from '@atoll/region/http/http.module.js';
+import {
+  DECLARED_TYPES,
+  ENGINE,
+  ENGINE_CONFIG,
+  ENGINE_PORTS,
+  HOST,
+  SETTINGS,
+} from '@atoll/region/injection-tokens.js';
+import { listen } from '@atoll/region/start-region.js';
+import { TelemetryModule } from '@atoll/region/telemetry/telemetry.module.js';
 import { benchTypes as types } from './entity-types.js';
 
 /** Plain data, so that it can be sent to the process of the region. */
@@ -34,9 +42,11 @@ export interface OpenRegion {
   close(): Promise<void>;
 }
 
+@Module({ imports: [TelemetryModule, HttpModule, GrpcModule] })
+class BenchAppModule {}
+
 /**
- * Starts a region process like `apps/region` does, with the default limits, and gives access to the engine
- * behind the API.
+ * Starts the modules of `apps/region` with the default settings, and gives access to the engine behind the API.
  *
  * @param instrument changes the ports before the engine uses them
  */
@@ -68,69 +78,41 @@ export async function openRegion(
     write: (line) => void process.stderr.write(line),
     now: () => new Date(),
   });
-  const telemetry = createPrometheusTelemetry(log);
-  const adapters = await openAdapters(settings, { types, telemetry, replaced: () => undefined });
-  const engine = createRegionProcess(instrument(adapters.ports), {
-    processId: adapters.processId,
-    address: grpc,
-    types,
-    members,
-    limits: limitsDefault,
-    timing: timingDefault,
-  });
-  const { admission } = engine;
-  const report = (error: unknown): void => log('error', 'unexpected error in a request', { error });
-  const api = createRegionApi({
-    service: engine,
-    types,
-    region,
-    members,
-    report,
-    quantiles: telemetry.quantiles.bind(telemetry),
-    recentLag: telemetry.recentLag,
-    audit: () => undefined,
-  });
-  const tokens = new BearerTokens([]);
-  const failures = new AuthenticationFailures(telemetry);
-  const app = await createApiServer({
-    api,
-    tokens,
-    failures,
-    admission,
-    telemetry,
-    report,
-    log,
-    version: '0.0.0',
-  });
-  const peerOptions: PeerServiceOptions = {
-    region,
-    calls: adapters.calls,
-    handlers: engine.handlers,
-    onHeartbeat: adapters.peers.receiveHeartbeat,
-    onAck: adapters.peers.receiveAck,
-    onNotification: adapters.peers.receiveNotification,
-  };
-  app.connectMicroservice(
-    grpcServerOptions({
-      region,
-      address: grpc,
-      tokens,
-      failures,
-      admission,
-      isReady: () => api.isReady(),
-      peers: peerOptions,
-    }),
-  );
-  await app.startAllMicroservices();
-  await engine.start();
-  await app.listen(settings.http.port, settings.http.host);
-  return {
-    process: engine,
-    async close() {
-      api.stopFeeds();
-      await closeApiServer(app);
-      await engine.stop();
-      await adapters.close();
+  const host: ProcessHost = { log, version: '0.0.0', restart: () => undefined };
+  // The providers of a dynamic module replace those of its class.
+  const imports: DynamicModule[] = [
+    {
+      module: SettingsModule,
+      providers: [
+        { provide: SETTINGS, useValue: settings },
+        { provide: HOST, useValue: host },
+        { provide: DECLARED_TYPES, useValue: types },
+      ],
     },
+    {
+      module: EngineModule,
+      providers: [
+        {
+          provide: ENGINE,
+          inject: [ENGINE_PORTS, ENGINE_CONFIG],
+          useFactory: (ports: RegionPorts, config: RegionProcessConfig) =>
+            withoutGuard(createRegionProcess(instrument(ports), config)),
+        },
+      ],
+    },
+  ];
+  const app = await createApplication({ module: BenchAppModule, imports }, { region, usesTls: false, log });
+  await listen(app, settings);
+  return { process: app.get<Region>(ENGINE).process, close: () => app.close() };
+}
+
+/** The guard of the database would wait for the other regions, and some benchmarks start them later or never. */
+function withoutGuard(process: RegionProcess): Region {
+  return {
+    process,
+    notServing: () => process.refusal,
+    join: () => Promise.reject(new Error('a region of a benchmark keeps its database')),
+    start: () => process.start(),
+    stop: () => process.stop(),
   };
 }

@@ -1,21 +1,8 @@
-import {
-  applyDecorators,
-  createParamDecorator,
-  HttpCode,
-  SetMetadata,
-  type ExecutionContext,
-} from '@nestjs/common';
+import { applyDecorators, HttpCode, SetMetadata } from '@nestjs/common';
 import type { z } from 'zod';
 import type { ErrorCode } from '@atoll/core/errors.js';
-import type { RequestContext } from '../../operations/request-context.js';
 import { HasRules, type RequiredRole } from '../pipeline/route-rules.js';
 import type { RequestHeaderName } from './request-headers.js';
-import { contextOf, type ApiRequest } from '../pipeline/request.js';
-
-/** Injects the checked request headers. */
-export const Context = createParamDecorator((_data: unknown, context: ExecutionContext): RequestContext =>
-  contextOf(context.switchToHttp().getRequest<ApiRequest>()),
-);
 
 /** What `@Operation` declares, with the defaults filled in. */
 export interface OperationOptions {

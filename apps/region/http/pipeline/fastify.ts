@@ -25,7 +25,7 @@ const batchRoute = '/v1/batch';
 const feedRoute = '/v1/changes';
 
 /** Fastify with the limits of the API. Requests that Node or Fastify rejects before any hook also get a problem as response. */
-export function createFastifyAdapter(region: string, certificates?: TlsCertificates): ApiAdapter {
+export function createFastifyAdapter(region: string, usesTls: boolean): ApiAdapter {
   const serverOptions: ServerOptions = {
     maxHeaderSize: headerBytesMax,
     // Node would reject a request without a Host header with an empty response.
@@ -39,9 +39,9 @@ export function createFastifyAdapter(region: string, certificates?: TlsCertifica
     requestTimeout: requestReceiveMillisMax,
     connectionTimeout: connectionIdleMillisMax,
     bodyLimit: batchBodyBytesMax,
-    ...(certificates === undefined
-      ? { http: serverOptions }
-      : { https: { ...serverOptions, handshakeTimeout: requestReceiveMillisMax } }),
+    ...(usesTls
+      ? { https: { ...serverOptions, handshakeTimeout: requestReceiveMillisMax } }
+      : { http: serverOptions }),
     routerOptions: { maxParamLength: pathParameterLengthMax },
     logger: false,
     exposeHeadRoutes: true,
@@ -57,7 +57,6 @@ export function createFastifyAdapter(region: string, certificates?: TlsCertifica
   });
   const fastify = adapter.getInstance() as unknown as FastifyInstance;
   rejectUnsupportedHttp(fastify, region);
-  if (certificates !== undefined) useCertificates(fastify, certificates);
   fastify.addHook('onRoute', (route) => {
     if (route.url !== batchRoute) route.bodyLimit = bodyBytesMax;
     // The feed has no end, so HEAD cannot return the headers of a complete response.
@@ -84,7 +83,8 @@ function rejectUnsupportedHttp({ server }: FastifyInstance, region: string): voi
   });
 }
 
-function useCertificates(fastify: FastifyInstance, certificates: TlsCertificates): void {
+/** Gives a server with TLS its certificate, now and whenever that is replaced. */
+export function useCertificates(fastify: FastifyInstance, certificates: TlsCertificates): void {
   const server = fastify.server as Server;
   certificates.addIdentityCertificateListener((identity) => {
     const { certificate: cert, privateKey: key } = identity ?? {};

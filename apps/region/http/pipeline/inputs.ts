@@ -1,7 +1,8 @@
 import { createParamDecorator, type ExecutionContext } from '@nestjs/common';
 import type { z } from 'zod';
+import type { RequestContext } from '../../operations/request-context.js';
 import { validate } from '../../operations/validation.js';
-import type { ApiRequest } from './request.js';
+import { contextOf, type ApiRequest } from './request.js';
 
 /** A parameter of a handler that comes from the request. OpenAPI describes it with the same schema. */
 export interface Input {
@@ -25,7 +26,13 @@ const FromRequest = createParamDecorator(
   },
 );
 
-export const Path = (name: string, schema: z.ZodType): ParameterDecorator =>
+export const ValidPath = (name: string, schema: z.ZodType): ParameterDecorator =>
   FromRequest({ from: 'path', name, schema });
-export const Query = (schema: z.ZodType): ParameterDecorator => FromRequest({ from: 'query', schema });
-export const Body = (schema: z.ZodType): ParameterDecorator => FromRequest({ from: 'body', schema });
+export const ValidQuery = (schema: z.ZodType): ParameterDecorator => FromRequest({ from: 'query', schema });
+export const ValidBody = (schema: z.ZodType): ParameterDecorator => FromRequest({ from: 'body', schema });
+
+/** Injects the checked request headers, and the caller. */
+export const ValidHeaders = createParamDecorator(
+  (_data: unknown, context: ExecutionContext): RequestContext =>
+    contextOf(context.switchToHttp().getRequest<ApiRequest>()),
+);

@@ -1,0 +1,47 @@
+import { Module, type DynamicModule } from '@nestjs/common';
+import type { Settings } from './config/settings.js';
+import { SettingsModule, type ProcessHost } from './config/settings.module.js';
+import { EngineModule } from './engine/engine.module.js';
+import { GrpcModule } from './grpc/grpc.module.js';
+import { HttpModule } from './http/http.module.js';
+import { KafkaModule } from './kafka/kafka.module.js';
+import { OperationsModule } from './operations/operations.module.js';
+import { PeersModule } from './peers/peers.module.js';
+import { PostgresModule } from './postgres/postgres.module.js';
+import { SecretRotation } from './secret-rotation.js';
+import { TelemetryModule } from './telemetry/telemetry.module.js';
+
+/**
+ * One process of a region. Each module uses only those before it in `imports`.
+ *
+ * The start (`startRegion`):
+ * 1. Nest builds the providers. Only the event log connects in this step, because the engine needs the identity of the database.
+ *    After an error in this step Nest calls no hook, so a new connection belongs in step 2.
+ * 2. `onModuleInit`: the SQL views, the keys of the peers, the topics of Kafka, and the request pipeline.
+ * 3. The gRPC server and the engine start, as microservices. Then HTTP listens.
+ *
+ * The stop (`app.close()`), also after an error in step 2 or 3:
+ * 1. `onModuleDestroy`: the change feeds end.
+ * 2. HTTP finishes the requests in progress. Then the gRPC server closes, and the engine stops and releases its shards.
+ * 3. `onApplicationShutdown`: the connections to the peers, to Kafka and to Postgres close. Nest closes a module before those
+ *    that it imports.
+ */
+@Module({
+  imports: [
+    TelemetryModule,
+    PostgresModule,
+    KafkaModule,
+    PeersModule,
+    EngineModule,
+    OperationsModule,
+    HttpModule,
+    GrpcModule,
+  ],
+  providers: [SecretRotation],
+})
+export class AppModule {
+  /** Adds the settings, which all other modules use. */
+  static forRoot(settings: Settings, host: ProcessHost): DynamicModule {
+    return { module: AppModule, imports: [SettingsModule.forRoot(settings, host)] };
+  }
+}

@@ -1,0 +1,51 @@
+import { randomBytes } from 'node:crypto';
+import { Global, Module, type DynamicModule } from '@nestjs/common';
+import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import type { Log } from '@atoll/adapters/metrics/json-log.js';
+import { CERTIFICATES, DECLARED_TYPES, HOST, PROCESS_ID, SETTINGS } from '../injection-tokens.js';
+import { loadDeclaration } from './load-declaration.js';
+import type { Settings } from './settings.js';
+
+/** What the program that runs the application gives to it. */
+export interface ProcessHost {
+  readonly log: Log;
+  /** Product version, for OpenAPI. */
+  readonly version: string;
+  /** Ends this process and starts another one, because the region uses another database. */
+  readonly restart: () => void;
+}
+
+/** The settings, and what they name: the declaration of the entity types, and the certificates. */
+@Global()
+@Module({
+  providers: [
+    {
+      provide: DECLARED_TYPES,
+      inject: [SETTINGS],
+      useFactory: async ({ config }: Settings) => (await loadDeclaration(config)).entityTypes,
+    },
+    {
+      provide: CERTIFICATES,
+      inject: [SETTINGS],
+      useFactory: ({ certificates }: Settings) => certificates && new TlsCertificates(certificates),
+    },
+    {
+      provide: PROCESS_ID,
+      inject: [SETTINGS],
+      useFactory: ({ region }: Settings) => `${region}-${process.pid}-${randomBytes(4).toString('hex')}`,
+    },
+  ],
+  exports: [SETTINGS, HOST, DECLARED_TYPES, CERTIFICATES, PROCESS_ID],
+})
+export class SettingsModule {
+  /** @param settings `main.ts` reads them before it loads Nest, so an invalid setting is reported at once */
+  static forRoot(settings: Settings, host: ProcessHost): DynamicModule {
+    return {
+      module: SettingsModule,
+      providers: [
+        { provide: SETTINGS, useValue: settings },
+        { provide: HOST, useValue: host },
+      ],
+    };
+  }
+}

@@ -1,0 +1,48 @@
+import { firstMembership, type Memberships } from '@atoll/core/consensus/membership.js';
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { limitsDefault, timingDefault, type Limits } from '@atoll/engine/ports/limits.js';
+import type { RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
+import type { Settings } from '../config/settings.js';
+
+const hourMillis = 3_600_000;
+
+/** The settings in the form that the engine takes. */
+export function engineConfigOf(
+  settings: Settings,
+  types: EntityTypes,
+  processId: string,
+): RegionProcessConfig {
+  const members = [settings.region, ...settings.peers.keys()];
+  return {
+    processId,
+    address: settings.advertise,
+    types,
+    members,
+    closedRegions: [...settings.publicKeys.keys()].filter((region) => !members.includes(region)),
+    strongMembers: strongMembersOf(settings, members),
+    preferredLeader: settings.preferredLeader,
+    limits: limitsOf(settings),
+    timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis },
+  };
+}
+
+function limitsOf({ kafkaRecords, requestsMax, requestMebibytesMax, commandQueueMax }: Settings): Limits {
+  const requestBytesMax = requestMebibytesMax * 1024 * 1024;
+  const limits: Limits = {
+    ...limitsDefault,
+    requestsMax,
+    requestBytesMax,
+    commandQueueMax,
+  };
+  return kafkaRecords === 'events' ? { ...limits, recordEventsMax: 1 } : limits;
+}
+
+/** The first members of strong shards. All regions need the same setting. */
+function strongMembersOf({ strongMembers }: Settings, members: readonly string[]): Memberships {
+  if (!strongMembers) return firstMembership(members);
+  const regions = [...strongMembers.keys()];
+  return firstMembership(
+    regions,
+    regions.filter((region) => strongMembers.get(region) === 'witness'),
+  );
+}

@@ -1,0 +1,39 @@
+import { Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
+import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
+import type { Settings } from '../config/settings.js';
+import { PROCESS_ID, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+
+/** The Kafka clusters of all regions. The transport loads only the driver that the settings name. */
+@Module({
+  providers: [
+    { provide: KafkaTransport, inject: [SETTINGS, PROCESS_ID, TELEMETRY], useFactory: createTransport },
+  ],
+  exports: [KafkaTransport],
+})
+export class KafkaModule implements OnModuleInit, OnApplicationShutdown {
+  constructor(private readonly transport: KafkaTransport) {}
+
+  /** @throws PartitionMismatch */
+  onModuleInit(): Promise<void> {
+    return this.transport.open();
+  }
+
+  onApplicationShutdown(): Promise<void> {
+    return this.transport.close();
+  }
+}
+
+function createTransport(settings: Settings, processId: string, telemetry: Telemetry): KafkaTransport {
+  const { region, shards, kafka, kafkaDriver, kafkaSecurity, kafkaReplicationFactor } = settings;
+  return new KafkaTransport({
+    driver: kafkaDriver,
+    region,
+    brokers: Object.fromEntries(kafka),
+    security: Object.fromEntries(kafkaSecurity),
+    ...(kafkaReplicationFactor === undefined ? {} : { replicationFactor: kafkaReplicationFactor }),
+    shards,
+    clientId: processId,
+    log: ({ level, message, ...details }) => telemetry.log(level, message, details),
+  });
+}

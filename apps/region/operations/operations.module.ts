@@ -1,0 +1,71 @@
+import { Inject, Module, type OnModuleDestroy } from '@nestjs/common';
+import type { RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
+import type { Region } from '@atoll/engine/region/build-region.js';
+import type { Audit } from '@atoll/engine/runtime/audited.js';
+import type { PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
+import type { Settings } from '../config/settings.js';
+import {
+  AUDIT,
+  ENGINE,
+  ENGINE_CONFIG,
+  REGION_API,
+  REPORT_ERROR,
+  SETTINGS,
+  TELEMETRY,
+} from '../injection-tokens.js';
+import { AuthenticationFailures } from './authentication-failures.js';
+import { BearerTokens } from './bearer-tokens.js';
+import { createRegionApi, type RegionApi } from './region-api.js';
+import type { ReportError } from './to-atoll-error.js';
+
+/** What HTTP and gRPC share: the operations of the API, and the access tokens. */
+@Module({
+  providers: [
+    {
+      provide: REGION_API,
+      inject: [SETTINGS, ENGINE, ENGINE_CONFIG, TELEMETRY, REPORT_ERROR, AUDIT],
+      useFactory: apiOf,
+    },
+    {
+      provide: BearerTokens,
+      inject: [SETTINGS],
+      useFactory: ({ tokens }: Settings) => new BearerTokens(tokens),
+    },
+    {
+      provide: AuthenticationFailures,
+      inject: [TELEMETRY],
+      useFactory: (telemetry: PrometheusTelemetry) => new AuthenticationFailures(telemetry),
+    },
+  ],
+  exports: [REGION_API, BearerTokens, AuthenticationFailures],
+})
+export class OperationsModule implements OnModuleDestroy {
+  constructor(@Inject(REGION_API) private readonly api: RegionApi) {}
+
+  /** A feed has no end, and the servers wait for the requests in progress. */
+  onModuleDestroy(): void {
+    this.api.stopFeeds();
+  }
+}
+
+function apiOf(
+  { region }: Settings,
+  { process, notServing, join }: Region,
+  { members }: RegionProcessConfig,
+  telemetry: PrometheusTelemetry,
+  report: ReportError,
+  audit: Audit,
+): RegionApi {
+  return createRegionApi({
+    service: process,
+    notServing,
+    join,
+    types: process.types,
+    region,
+    members,
+    quantiles: (name) => telemetry.quantiles(name),
+    recentLag: telemetry.recentLag,
+    report,
+    audit,
+  });
+}

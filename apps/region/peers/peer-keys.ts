@@ -1,0 +1,60 @@
+import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
+import type { RecordAuth, TokenAuth } from '@atoll/engine/ports/record-auth.js';
+import type { CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
+import { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import { createRecordAuth, createTokenAuth } from '@atoll/adapters/system/record-auth.js';
+import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
+import type { Settings } from '../config/settings.js';
+import { SETTINGS } from '../injection-tokens.js';
+
+interface Keys {
+  readonly records: RecordAuth;
+  readonly tokens: TokenAuth;
+  readonly calls: CallSecrets;
+}
+
+/** The keys by which regions and processes prove who they are. They can be replaced while the process runs. */
+@Injectable()
+export class PeerKeys implements OnModuleInit {
+  private keys: Keys;
+
+  /** Signs and verifies events. */
+  readonly recordAuth: RecordAuth = {
+    sign: (bytes) => this.keys.records.sign(bytes),
+    verify: (...args) => this.keys.records.verify(...args),
+  };
+
+  /** Signs and verifies the tokens that clients carry from one region to another. */
+  readonly tokenAuth: TokenAuth = {
+    sign: (text) => this.keys.tokens.sign(text),
+    verify: (...args) => this.keys.tokens.verify(...args),
+  };
+
+  readonly callSecrets = (): CallSecrets => this.keys.calls;
+
+  constructor(
+    @Inject(SETTINGS) private readonly settings: Settings,
+    private readonly log: PostgresEventLog,
+  ) {
+    this.keys = keysOf(settings, settings.region, []);
+  }
+
+  /** @throws LogUnavailable */
+  async onModuleInit(): Promise<void> {
+    const processes = await this.log.processSecrets();
+    this.keys = { ...this.keys, calls: { ...this.keys.calls, processes } };
+  }
+
+  /** Uses the keys of these settings, and the current process secrets of the database. @throws LogUnavailable */
+  async replace(next: Settings): Promise<void> {
+    this.keys = keysOf(next, this.settings.region, await this.log.processSecrets());
+  }
+}
+
+function keysOf(settings: Settings, region: string, processes: CallSecrets['processes']): Keys {
+  return {
+    records: createRecordAuth(settings),
+    tokens: createTokenAuth({ region, keys: settings.peerKeys }),
+    calls: { regions: sharedSecrets(settings), processes },
+  };
+}

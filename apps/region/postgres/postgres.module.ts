@@ -1,0 +1,73 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { Inject, Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { withDescriptions } from '@atoll/core/entity/known-types.js';
+import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
+import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
+import { openPostgresEventLog, PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import type { Settings } from '../config/settings.js';
+import type { ProcessHost } from '../config/settings.module.js';
+import { DECLARED_TYPES, HOST, PROCESS_ID, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import { TypeViewUpdates } from './type-view-updates.js';
+
+/** A database that starts at the same time may need this long. */
+const databaseMillisMax = 60_000;
+const databaseRetryMillis = 250;
+
+/** The event log of the region, and the SQL views of its entity types. */
+@Module({
+  providers: [
+    { provide: PostgresEventLog, inject: [SETTINGS, DECLARED_TYPES, PROCESS_ID, HOST], useFactory: openLog },
+    {
+      provide: TypeViewUpdates,
+      inject: [PostgresEventLog, TELEMETRY],
+      useFactory: (log: PostgresEventLog, telemetry: Telemetry) => new TypeViewUpdates(log, telemetry),
+    },
+  ],
+  exports: [PostgresEventLog, TypeViewUpdates],
+})
+export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
+  constructor(
+    private readonly log: PostgresEventLog,
+    private readonly views: TypeViewUpdates,
+    @Inject(DECLARED_TYPES) private readonly types: EntityTypes,
+  ) {}
+
+  /** @throws LogUnavailable */
+  async onModuleInit(): Promise<void> {
+    await this.views.start(withDescriptions(this.types, await this.log.learnTypes([])));
+  }
+
+  async onApplicationShutdown(): Promise<void> {
+    await this.views.stop();
+    await this.log.close();
+  }
+}
+
+/** Leaves no connection open if it fails. @throws DatabaseRefused; LogUnavailable after `databaseMillisMax` */
+async function openLog(
+  { postgresUrl: url, region, shards, standby, copyOf }: Settings,
+  types: EntityTypes,
+  processId: string,
+  { log, restart }: ProcessHost,
+): Promise<PostgresEventLog> {
+  const deadline = Date.now() + databaseMillisMax;
+  for (;;) {
+    try {
+      return await openPostgresEventLog({
+        url,
+        region,
+        shards,
+        standby,
+        copyOf,
+        types,
+        applicationName: `atoll ${processId}`,
+        onOtherDatabase: restart,
+      });
+    } catch (error) {
+      if (!(error instanceof LogUnavailable) || Date.now() > deadline) throw error;
+      log('warn', 'the database does not respond yet', { error });
+      await pause(databaseRetryMillis);
+    }
+  }
+}
