@@ -1,4 +1,12 @@
 import { describe, expect, it } from 'vitest';
+import {
+  advanceJoin,
+  requiredVector,
+  type JoinFact,
+  type JoinState,
+} from '@atoll/core/lifecycle/join-state.js';
+import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
+import { judgeSuccession } from '@atoll/core/lifecycle/successions.js';
 import { sized } from '../scenario-size.js';
 import { explore, follow } from './explore.js';
 import { JoinModel, joinRules, type JoinBounds, type JoinRules } from './join-model.js';
@@ -14,24 +22,89 @@ const twoRegionsWithWrites: JoinBounds = { ...twoRegions, writers: ['eu~1', 'ap~
 const stored = /stores the event of eu~1, which was declared lost/;
 const dropped = /is lost although it had reached Kafka/;
 
-/** For each rule: the smallest system that needs it, and the guarantee that it keeps. */
-const needs: Record<keyof JoinRules, readonly [JoinBounds, RegExp]> = {
-  'a new database asks all regions before it reads Kafka': [twoRegions, stored],
-  'a new database reads its own Kafka before it ends the earlier actors': [once, dropped],
-  'a region reads its Kafka before it accepts a new database': [once, dropped],
-  'a region takes no event of an earlier actor from Kafka after it has accepted a new database': [
-    once,
-    stored,
-  ],
-  'a region treats nothing more as stable while another one joins': [once, /has not seen all stable events/],
-  'a new database waits until all regions have accepted it': [once, stored],
-  'a new database asks again when another region has a new database': [twoRegions, stored],
-  'a new database stores what the others had stored before it serves': [
-    { ...once, writers: ['us~1'] },
-    /serves without the stable event/,
-  ],
-  'a new database serves only when all regions have stored where the earlier actors end': [twice, stored],
-};
+/** The shard decides on other facts than the true ones. */
+const withFacts = (change: (fact: JoinFact, state: JoinState) => JoinFact): Partial<JoinRules> => ({
+  advanceJoin: (state, fact) => advanceJoin(state, change(fact, state)),
+});
+
+interface LeftOutRule {
+  readonly rule: string;
+  /** What replaces the functions of the product. */
+  readonly without: Partial<JoinRules>;
+  /** The smallest system that needs the rule. */
+  readonly bounds: JoinBounds;
+  readonly violation: RegExp;
+}
+
+const leftOutRules: readonly LeftOutRule[] = [
+  {
+    rule: 'a new database asks all regions before it reads Kafka',
+    without: { receives: () => true },
+    bounds: twoRegions,
+    violation: stored,
+  },
+  {
+    rule: 'a new database reads its own Kafka before it ends the earlier actors',
+    without: withFacts((fact) => (fact.kind === 'kafka-checked' ? { ...fact, isRead: true } : fact)),
+    bounds: once,
+    violation: dropped,
+  },
+  {
+    rule: 'a region reads its Kafka before it accepts a new database',
+    without: { judgeSuccession: (shard, succession) => judgeSuccession(shard, succession, () => true) },
+    bounds: once,
+    violation: dropped,
+  },
+  {
+    rule: 'a region takes no event of an earlier actor from Kafka after it has accepted a new database',
+    without: { takesFromKafka: ({ lastSeqs }, _region, dot) => !isLost(lastSeqs, dot) },
+    bounds: once,
+    violation: stored,
+  },
+  {
+    rule: 'a region treats nothing more as stable while another one joins',
+    without: { countsForStability: ({ successions }, region) => !successions.has(region) },
+    bounds: once,
+    violation: /has not seen all stable events/,
+  },
+  {
+    rule: 'a new database waits until all regions have accepted it',
+    without: withFacts((fact) => {
+      if (fact.kind !== 'responded') return fact;
+      const accepting = fact.others.filter(({ region }) => fact.reports.get(region)?.isAccepted);
+      return accepting.length > 0 ? { ...fact, others: accepting } : fact;
+    }),
+    bounds: once,
+    violation: stored,
+  },
+  {
+    rule: 'a new database asks again when another region has a new database',
+    without: { advanceJoin: (state, fact) => advanceJoin({ ...state, isOutdated: false }, fact) },
+    bounds: twoRegions,
+    violation: stored,
+  },
+  {
+    rule: 'a new database stores what the others had stored before it serves',
+    without: withFacts((fact, state) => {
+      if (fact.kind === 'fetched') return { ...fact, stored: requiredVector(state) };
+      return fact.kind === 'applied' ? { ...fact, settled: requiredVector(state) } : fact;
+    }),
+    bounds: { ...once, writers: ['us~1'] },
+    violation: /serves without the stable event/,
+  },
+  {
+    rule: 'a new database serves only when all regions have stored where the earlier actors end',
+    without: {
+      advanceJoin: (state, fact) => {
+        const next = advanceJoin(state, fact);
+        const isSkipped = next.action === 'pause' && next.state.step === 'report';
+        return isSkipped ? { state: { ...next.state, step: 'membership' }, action: 'membership' } : next;
+      },
+    },
+    bounds: twice,
+    violation: stored,
+  },
+];
 
 describe('joining', () => {
   it.each([once, twice, twiceWithWrites, sized({ short: twoRegions, full: twoRegionsWithWrites })])(
@@ -46,27 +119,32 @@ describe('joining', () => {
 
   it('ends although two regions join at once', () => {
     const model = new JoinModel(joinRules, twoRegions);
+    const roundOfEu = ['eu~2 asks us~1, and is accepted', 'eu~2 asks ap~2, and is accepted'];
+    const roundOfAp = ['ap~2 asks us~1, and is accepted', 'ap~2 asks eu~2, and is accepted'];
     const { databases } = follow(model, model.initialState(), [
       'eu~1 creates an event',
       'eu is restored to nothing; the Kafka of ap has the event of eu~1',
       'ap is restored to nothing',
-      ...['eu~2 asks us~1, and is accepted', 'ap~2 asks us~1, and is accepted', 'eu~2 asks ap~2'],
-      ...['ap~2 asks eu~2, and is accepted', 'ap~2 reads the event of eu~1 from Kafka'],
-      ...['eu~2 asks ap~2, and is accepted', 'eu~2 fetches the event of eu~1'],
-      ...['eu~2 asks us~1, and is accepted', 'eu~2 ends the earlier actors'],
-      ...['eu~2 asks us~1, and is accepted', 'eu~2 asks ap~2, and is accepted', 'eu~2 serves'],
-      ...['ap~2 asks us~1, and is accepted', 'ap~2 asks eu~2, and is accepted'],
-      'ap~2 ends the earlier actors',
-      ...['ap~2 asks us~1, and is accepted', 'ap~2 asks eu~2, and is accepted', 'ap~2 serves'],
+      // Neither accepts the other before it receives.
+      ...['eu~2 asks us~1, and is accepted', 'eu~2 asks ap~2'],
+      ...roundOfAp,
+      'ap~2 reads the event of eu~1 from Kafka',
+      ...[...roundOfEu, 'eu~2 fetches the event of eu~1', 'eu~2 ends the earlier actors'],
+      ...[...roundOfEu, 'eu~2 ends the earlier actors', 'eu~2 serves'],
+      ...[...roundOfAp, 'ap~2 ends the earlier actors'],
+      ...[...roundOfAp, 'ap~2 ends the earlier actors', 'ap~2 serves'],
     ]);
     expect(databases.eu.stored).toEqual(['eu~1']);
   });
 });
 
 describe('the model of joining finds a counterexample without the rule that', () => {
-  it.each(Object.entries(needs))('%s', (rule, [bounds, violation]) => {
-    const model = new JoinModel({ ...joinRules, [rule]: false }, bounds);
-    const { counterexample, states } = explore(model, model.initialState(), statesMax);
-    expect(counterexample?.violation ?? `none in ${states} states`).toMatch(violation);
-  });
+  it.each(leftOutRules.map((one) => [one.rule, one] as const))(
+    '%s',
+    (_rule, { without, bounds, violation }) => {
+      const model = new JoinModel({ ...joinRules, ...without }, bounds);
+      const { counterexample, states } = explore(model, model.initialState(), statesMax);
+      expect(counterexample?.violation ?? `none in ${states} states`).toMatch(violation);
+    },
+  );
 });

@@ -1,3 +1,34 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { noEpoch } from '@atoll/core/consensus/epoch.js';
+import {
+  advanceJoin,
+  initialJoinState,
+  receives,
+  requiredVector,
+  serves,
+  type JoinAction,
+  type JoinFact,
+  type JoinState,
+} from '@atoll/core/lifecycle/join-state.js';
+import { countsForStability, removedByAll } from '@atoll/core/lifecycle/removals.js';
+import {
+  firstActors,
+  isLost,
+  takesFromKafka,
+  type StoredShard,
+  type Succession,
+} from '@atoll/core/lifecycle/shard-actors.js';
+import { reportShard, type ShardReport, type ShardReports } from '@atoll/core/lifecycle/shard-report.js';
+import {
+  acceptSuccession,
+  endEarlierStreams,
+  isNewDatabase,
+  judgeSuccession,
+  learnFromReports,
+  storeReportedEnds,
+} from '@atoll/core/lifecycle/successions.js';
+import { StabilityTracker } from '@atoll/core/sessions/stability.js';
 import type { Model, Step } from './explore.js';
 
 const regions = ['us', 'eu', 'ap'] as const;
@@ -9,27 +40,15 @@ export type Actor = `${Region}~${number}`;
 /** A set in the form of a sorted list, so that equal states have equal keys. */
 type Sorted<T extends string> = readonly T[];
 
-/** How far a new database is from serving. */
-interface Joining {
-  /** Regions that have responded. */
-  readonly asked: Sorted<Region>;
-  readonly acceptedBy: Sorted<Region>;
-  /** What these regions stored when they responded. */
-  readonly required: Sorted<Actor>;
-  /** Regions that have stored where the earlier actors end. */
-  readonly reportedTo: Sorted<Region>;
-}
-
-interface Database {
+interface Database extends StoredShard {
   readonly actor: Actor;
+  readonly claim: Succession;
   readonly stored: Sorted<Actor>;
-  /** Actors whose events it no longer takes from Kafka. */
-  readonly replaced: Sorted<Actor>;
-  /** Replaced actors of which it knows whether their event is left. */
-  readonly ended: Sorted<Actor>;
-  /** Ended actors whose event is not left, or who created none. */
-  readonly lost: Sorted<Actor>;
-  readonly joining?: Joining;
+  readonly joinState: JoinState;
+  /** What `advanceJoin` has last asked for. */
+  readonly action: JoinAction;
+  /** The responses that have arrived during the step `accept`. */
+  readonly arrived: ShardReports;
 }
 
 interface State {
@@ -51,27 +70,19 @@ export interface JoinBounds {
   readonly writers: readonly Actor[];
 }
 
-/** The parts of joining (PROTOCOL §9). The model has to find a counterexample for each one that is left out. */
-export const joinRules = {
-  'a new database asks all regions before it reads Kafka': true,
-  'a new database reads its own Kafka before it ends the earlier actors': true,
-  'a region reads its Kafka before it accepts a new database': true,
-  'a region takes no event of an earlier actor from Kafka after it has accepted a new database': true,
-  'a region treats nothing more as stable while another one joins': true,
-  'a new database waits until all regions have accepted it': true,
-  'a new database asks again when another region has a new database': true,
-  'a new database stores what the others had stored before it serves': true,
-  'a new database serves only when all regions have stored where the earlier actors end': true,
-};
+/** The functions of the product that a test replaces, to leave a rule out. The model calls the others directly. */
+export const joinRules = { advanceJoin, receives, judgeSuccession, takesFromKafka, countsForStability };
 
 export type JoinRules = typeof joinRules;
 
-const notAsked: Joining = { asked: [], acceptedBy: [], required: [], reportedTo: [] };
+const noReports: ShardReports = new Map();
 
 /**
- * Joining (PROTOCOL §9) as a state machine, for the events of one eventual shard. `StrongModel` has the votes.
+ * Joining (PROTOCOL §9) for the events of one eventual shard. Each decision is made by the functions of `libs/core/lifecycle`; the
+ * model stands for the databases, the network and Kafka. `StrongModel` has the votes.
  *
- * An event can reach any Kafka cluster at any time, also long after its database was restored, or never. The model checks safety only.
+ * An event can reach any Kafka cluster at any time, also long after its database was restored, or never. A round can end
+ * without all responses, and at any step that waits. The model checks safety only.
  *
  * Not modelled: time, removals, heartbeats that arrive late, proofs (each stored event can be fetched), how a new database
  * finds its earlier actors, and a snapshot that knows where actors end.
@@ -84,22 +95,39 @@ export class JoinModel implements Model<State> {
 
   /** All regions serve with their first database. */
   initialState(): State {
-    const databases = { us: databaseOf('us~1'), eu: databaseOf('eu~1'), ap: databaseOf('ap~1') };
+    const first = (actor: Actor): Database => databaseOf(actor, [], []);
+    const databases = { us: first('us~1'), eu: first('eu~1'), ap: first('ap~1') };
     return { databases, contexts: {}, published: {}, declaredLost: [], stable: [] };
   }
 
   keysFrom(): (state: State) => string {
-    return ({ contexts, published, ...rest }) =>
-      JSON.stringify([rest, this.bounds.writers.map((event) => [contexts[event], published[event]])]);
+    // Most steps change one database, so each gets a number once.
+    const byKey = new Map<string, number>();
+    const byObject = new WeakMap<Database, number>();
+    const idOf = (database: Database): number => {
+      let id = byObject.get(database);
+      if (id !== undefined) return id;
+      const key = keyOf(database);
+      id = byKey.get(key) ?? byKey.size;
+      byKey.set(key, id);
+      byObject.set(database, id);
+      return id;
+    };
+    return ({ databases, contexts, published, declaredLost, stable }) =>
+      [
+        ...regions.map((region) => idOf(databases[region])),
+        ...this.bounds.writers.map((event) => `${contexts[event]?.join()} ${published[event]}`),
+        declaredLost.join(),
+        stable.join(),
+      ].join('\n');
   }
 
   steps(state: State): readonly Step<State>[] {
     const steps = [...this.restores(state), ...this.stabilizations(state)];
-    for (const region of regions) {
-      const { joining } = state.databases[region];
-      steps.push(...this.replications(state, region));
-      if (!joining) steps.push(...this.writes(state, region));
-      else steps.push(...this.requests(state, region, joining), ...this.completions(state, region, joining));
+    for (const own of Object.values(state.databases)) {
+      steps.push(...this.replications(state, own));
+      if (serves(own.joinState)) steps.push(...this.writes(state, own));
+      else steps.push(...this.requests(state, own), ...this.completions(state, own));
     }
     return steps.map((step) => {
       const violation = findViolation(step.to);
@@ -107,49 +135,45 @@ export class JoinModel implements Model<State> {
     });
   }
 
-  private *writes(state: State, region: Region): Iterable<Step<State>> {
-    const own = state.databases[region];
+  private *writes(state: State, own: Database): Iterable<Step<State>> {
     if (!this.bounds.writers.includes(own.actor) || own.actor in state.contexts) return;
     const contexts = { ...state.contexts, [own.actor]: appliedIn(state, own) };
-    const to = { ...change(state, region, { stored: union(own.stored, [own.actor]) }), contexts };
-    yield { name: `${own.actor} creates an event`, to };
+    yield { name: `${own.actor} creates an event`, to: { ...withEvent(state, own, own.actor), contexts } };
   }
 
   /** A region fetches what another one stores, or reads it from Kafka. */
-  private *replications(state: State, region: Region): Iterable<Step<State>> {
-    const own = state.databases[region];
+  private *replications(state: State, own: Database): Iterable<Step<State>> {
     for (const event of this.bounds.writers) {
-      if (!(event in state.contexts) || own.stored.includes(event) || own.lost.includes(event)) continue;
-      const to = change(state, region, { stored: union(own.stored, [event]) });
+      if (!(event in state.contexts) || own.stored.includes(event) || isLostFor(own, event)) continue;
+      const to = withEvent(state, own, event);
       if (regions.some((other) => state.databases[other].stored.includes(event)))
         yield { name: `${own.actor} fetches the event of ${event}`, to };
-      else if (this.readsKafka(own) && takesFromKafka(own, event))
+      else if (this.rules.receives(own.joinState) && this.takesFromKafka(own, event))
         yield { name: `${own.actor} reads the event of ${event} from Kafka`, to };
     }
   }
 
-  private readsKafka({ joining }: Database): boolean {
-    if (!joining || !this.rules['a new database asks all regions before it reads Kafka']) return true;
-    return joining.asked.length === regions.length - 1;
+  private takesFromKafka({ actor, actors }: Database, event: Actor): boolean {
+    return this.rules.takesFromKafka(actors, regionOf(actor), { actor: event, seq: 1 });
   }
 
-  private hasReadKafka(state: State, region: Region): boolean {
-    const own = state.databases[region];
+  private hasReadKafka({ published }: State, own: Database): boolean {
     const isUnread = (event: Actor): boolean =>
-      state.published[event] === region && !own.stored.includes(event) && takesFromKafka(own, event);
-    return this.readsKafka(own) && !this.bounds.writers.some(isUnread);
+      published[event] === regionOf(own.actor) &&
+      !own.stored.includes(event) &&
+      this.takesFromKafka(own, event);
+    return this.rules.receives(own.joinState) && !this.bounds.writers.some(isUnread);
   }
 
-  /** The new database has any part of the events, and has forgotten which actors were replaced. */
+  /** The new database has any part of the events. It knows its earlier actors, and has forgotten those of other regions. */
   private *restores(state: State): Iterable<Step<State>> {
-    const done = regions.flatMap((region) => earlierActors(state.databases[region].actor)).length;
+    const done = regions.reduce((sum, region) => sum + numberOf(state.databases[region].actor) - 1, 0);
     const region = this.bounds.restores[done];
     if (!region) return;
     const old = state.databases[region];
     const actor: Actor = `${region}~${numberOf(old.actor) + 1}`;
     for (const stored of subsetsOf(old.stored)) {
-      const restored = { ...databaseOf(actor), stored, joining: notAsked };
-      const to = { ...state, databases: { ...state.databases, [region]: restored } };
+      const to = withDatabase(state, databaseOf(actor, [...old.claim.replaces, old.actor], stored));
       const name = `${region} is restored to ${stored.join(' ') || 'nothing'}`;
       yield { name, to };
       if (!(old.actor in state.contexts)) continue;
@@ -161,78 +185,106 @@ export class JoinModel implements Model<State> {
     }
   }
 
-  /** A new database asks another region to accept it, and reports where the earlier actors end if it knows that. */
-  private *requests(state: State, region: Region, joining: Joining): Iterable<Step<State>> {
-    const { rules } = this;
-    const own = state.databases[region];
-    const earlier = earlierActors(own.actor);
-    for (const to of regions.filter((one) => one !== region)) {
-      let other = state.databases[to];
-      const wasAccepted = joining.acceptedBy.includes(to) && includesAll(other.replaced, earlier);
-      const asksAgain = rules['a new database asks again when another region has a new database'];
-      if (other.joining && !wasAccepted && asksAgain)
-        other = { ...other, joining: { ...notAsked, asked: other.joining.asked } };
-      const isAccepted =
-        wasAccepted ||
-        !rules['a region reads its Kafka before it accepts a new database'] ||
-        this.hasReadKafka(state, to);
-      const isReported = isAccepted && includesAll(own.ended, earlier);
-      const isFenced =
-        rules['a region takes no event of an earlier actor from Kafka after it has accepted a new database'];
-      if (isAccepted && isFenced) other = { ...other, replaced: union(other.replaced, earlier) };
-      if (isReported) other = withEnds(other, own, earlier);
-      const responded: Joining = {
-        asked: union(joining.asked, [to]),
-        acceptedBy: union(joining.acceptedBy, isAccepted ? [to] : []),
-        required: union(joining.required, other.stored),
-        reportedTo: union(joining.reportedTo, isReported ? [to] : []),
-      };
-      const learned = { ...withEnds(own, other, other.ended), joining: responded };
-      yield {
-        name: `${own.actor} asks ${other.actor}${isAccepted ? ', and is accepted' : ''}`,
-        to: { ...state, databases: { ...state.databases, [to]: other, [region]: learned } },
-      };
+  /** The step `accept`: one request and its response at a time. The first request begins a round. */
+  private *requests(state: State, before: Database): Iterable<Step<State>> {
+    const own = before.action === 'accept' ? before : this.note(before, { kind: 'round-began' });
+    for (const region of otherRegions(own).filter((other) => !own.arrived.has(other))) {
+      const { database: other, report } = this.respond(state, state.databases[region], own);
+      const asked = withDatabase(state, other);
+      const name = `${own.actor} asks ${other.actor}${report.isAccepted ? ', and is accepted' : ''}`;
+      const waiting = { ...own, arrived: new Map(own.arrived).set(region, report) };
+      const isLast = waiting.arrived.size === regions.length - 1;
+      yield { name, to: withDatabase(asked, isLast ? this.proceed(asked, waiting) : waiting) };
+    }
+    if (own.arrived.size > 0)
+      yield { name: `${own.actor} stops waiting`, to: withDatabase(state, this.proceed(state, own)) };
+  }
+
+  /** What `Successions.handle` does. */
+  private respond(state: State, before: Database, asking: Database) {
+    const { claim } = asking;
+    const verdict = this.rules.judgeSuccession(before, claim, () => this.hasReadKafka(state, before));
+    const isAccepted = verdict === 'acceptable' || verdict === 'known';
+    const joinState = isNewDatabase(before.actors, claim.actor)
+      ? this.rules.advanceJoin(before.joinState, { kind: 'new-database-asked' }).state
+      : before.joinState;
+    let { actors } = before;
+    if (verdict === 'acceptable') actors = acceptSuccession(actors, claim);
+    if (isAccepted) actors = storeReportedEnds(actors, claim, asking.joinState.ends);
+    const stored = vectorOf(before.stored);
+    const report = reportShard(actors, { actor: before.actor, isAccepted, promised: noEpoch, stored });
+    // A region does not learn its own successions from others.
+    const successions = report.successions.filter(({ actor }) => regionOf(actor) !== regionOf(claim.actor));
+    return { database: { ...before, actors, joinState }, report: { ...report, successions } };
+  }
+
+  /** The steps `fetch` and `apply` stop waiting. */
+  private *completions(state: State, own: Database): Iterable<Step<State>> {
+    if (!isWaiting(own)) return;
+    const next = this.proceed(state, own);
+    const to = withDatabase(state, next);
+    if (serves(next.joinState)) {
+      const lost = this.bounds.writers.filter((event) => isLostFor(next, event));
+      yield { name: `${own.actor} serves`, to: { ...to, declaredLost: union(state.declaredLost, lost) } };
+    } else if (next.joinState.step !== own.action) yield { name: `${own.actor} ends the earlier actors`, to };
+  }
+
+  /** Does the current step, and those after it, up to the next one that waits. Other regions act only while a step waits. */
+  private proceed(state: State, before: Database): Database {
+    const own = this.doStep(state, before);
+    return isWaiting(own) || own.action === 'pause' || own.action === 'none' ? own : this.proceed(state, own);
+  }
+
+  /** What `Joining.doStep` does. */
+  private doStep(state: State, own: Database): Database {
+    const { claim } = own;
+    switch (own.action) {
+      case 'accept': {
+        const reports = own.arrived;
+        const learned = { ...own, actors: learnFromReports(own, own.actor, reports), arrived: noReports };
+        const others = otherRegions(own).map((region) => ({ region, isSilent: false, isRemoving: false }));
+        return this.note(learned, { kind: 'responded', claim, shard: learned, reports, others });
+      }
+      case 'read-kafka':
+        return this.note(own, { kind: 'kafka-checked', isRead: this.hasReadKafka(state, own) });
+      case 'fetch':
+        return this.note(own, { kind: 'fetched', claim, shard: own, stored: vectorOf(own.stored) });
+      case 'end-streams': {
+        const actors = endEarlierStreams(own, claim, removedByAll(own.joinState.reports));
+        return this.note({ ...own, actors }, { kind: 'streams-ended', claim, actors });
+      }
+      case 'promise':
+        return this.note(own, { kind: 'promised' });
+      case 'membership':
+        return this.note(own, { kind: 'membership-known' });
+      case 'apply':
+        return this.note(own, { kind: 'applied', settled: vectorOf(appliedIn(state, own)), ageMillis: 0 });
+      case 'save':
+        return this.note({ ...own, actors: { ...own.actors, isJoined: true } }, { kind: 'saved' });
+      case 'pause':
+      case 'none':
+        return own;
     }
   }
 
-  /** A new database decides where the earlier actors end. Later it serves. */
-  private *completions(state: State, region: Region, joining: Joining): Iterable<Step<State>> {
-    const { rules } = this;
-    const { joining: _, ...own } = state.databases[region];
-    const others = regions.length - 1;
-    const needed = rules['a new database waits until all regions have accepted it'] ? others : 1;
-    const isComplete =
-      joining.acceptedBy.length >= needed &&
-      (includesAll(own.stored, joining.required) ||
-        !rules['a new database stores what the others had stored before it serves']) &&
-      (this.hasReadKafka(state, region) ||
-        !rules['a new database reads its own Kafka before it ends the earlier actors']);
-    if (!isComplete) return;
-    const earlier = earlierActors(own.actor);
-    if (!includesAll(own.ended, earlier)) {
-      const lost = earlier.filter((actor) => !own.stored.includes(actor));
-      const to = change(state, region, withEnds(own, { lost }, earlier));
-      yield { name: `${own.actor} ends the earlier actors`, to };
-    } else if (
-      joining.reportedTo.length >= needed ||
-      !rules['a new database serves only when all regions have stored where the earlier actors end']
-    ) {
-      const databases = { ...state.databases, [region]: own };
-      const declaredLost = union(state.declaredLost, own.lost);
-      yield { name: `${own.actor} serves`, to: { ...state, databases, declaredLost } };
-    }
+  private note(own: Database, fact: JoinFact): Database {
+    const { state: joinState, action } = this.rules.advanceJoin(own.joinState, fact);
+    return { ...own, joinState, action };
   }
 
-  /** us receives heartbeats of the other regions, and has applied what they report. */
+  /** us receives heartbeats of the other regions. One that joins does not report what it has applied. */
   private *stabilizations(state: State): Iterable<Step<State>> {
     const { us, eu, ap } = state.databases;
-    const serving = [eu, ap].filter(({ joining }) => !joining);
-    if (serving.length < 2 && this.rules['a region treats nothing more as stable while another one joins'])
-      return;
-    const here = appliedIn(state, us);
-    const reports = serving.map((one) => appliedIn(state, one));
-    if (!reports.every((report) => includesAll(here, report))) return;
-    const stable = here.filter((event) => reports.every((report) => report.includes(event)));
+    const here = vectorOf(appliedIn(state, us));
+    const tracker = new StabilityTracker(otherRegions(us));
+    for (const other of [eu, ap].filter(({ joinState }) => serves(joinState))) {
+      const { actor, stored } = other;
+      const applied = vectorOf(appliedIn(state, other));
+      tracker.report(regionOf(actor), { actor, applied, lastSeq: stored.includes(actor) ? 1 : 0 }, here);
+    }
+    const vector = tracker.stable(here, (region) => this.rules.countsForStability(us.actors, region));
+    const stable = us.stored.filter((event) => vector.has(event));
+    if (includesAll(state.stable, stable)) return;
     yield {
       name: `us treats as stable: ${stable.join(' ')}`,
       to: { ...state, stable: union(state.stable, stable) },
@@ -242,16 +294,17 @@ export class JoinModel implements Model<State> {
 
 function findViolation(state: State): string | undefined {
   const { contexts, databases, declaredLost, published, stable } = state;
-  for (const { actor, stored, lost, joining } of Object.values(databases)) {
-    const returned = stored.find((event) => lost.includes(event) || declaredLost.includes(event));
+  for (const database of Object.values(databases)) {
+    const { actor, stored, joinState } = database;
+    const returned = stored.find((event) => isLostFor(database, event) || declaredLost.includes(event));
     if (returned) return `${actor} stores the event of ${returned}, which was declared lost`;
-    const missing = joining ? undefined : stable.find((event) => !stored.includes(event));
+    const missing = serves(joinState) ? stable.find((event) => !stored.includes(event)) : undefined;
     if (missing) return `${actor} serves without the stable event of ${missing}`;
   }
   const dropped = declaredLost.find((event) => event in published);
   if (dropped) return `the event of ${dropped} is lost although it had reached Kafka`;
   for (const event of Object.keys(contexts) as Actor[]) {
-    const mayArrive = !databases.us.stored.includes(event) && !databases.us.lost.includes(event);
+    const mayArrive = !databases.us.stored.includes(event) && !isLostFor(databases.us, event);
     const isStored = regions.some((region) => databases[region].stored.includes(event));
     if (mayArrive && isStored && !includesAll(contexts[event] ?? [], stable))
       return `the event of ${event} can arrive in us, and has not seen all stable events`;
@@ -259,46 +312,91 @@ function findViolation(state: State): string | undefined {
   return undefined;
 }
 
-/** A new database reads its own topic until it knows that an event is lost: no other region may have the event. */
-function takesFromKafka({ actor, joining, lost, replaced }: Database, event: Actor): boolean {
-  if (earlierActors(actor).includes(event)) return joining !== undefined && !lost.includes(event);
-  return !replaced.includes(event);
+/** Leaves out what only the status shows, and what the next round replaces before a rule reads it. */
+function keyOf(database: Database): string {
+  const { actor, stored, actors, joinState, action, arrived } = database;
+  const endsOf = (reports: ShardReports): string[] =>
+    [...reports].map(([region, { lastSeqs }]) => `${region} ${sorted(lastSeqs)}`);
+  const parts = [actor, stored.join(), sorted(actors.lastSeqs), signaturesOf(actors.successions.values())];
+  if (!serves(joinState)) parts.push(joinState.stage, sorted(joinState.ends));
+  if (arrived.size > 0) parts.push(`${joinState.isOutdated}`, sorted([...arrived.values()].map(reportKey)));
+  if (isWaiting(database))
+    parts.push(
+      action,
+      `${joinState.isOutdated}`,
+      sorted(requiredVector(joinState)),
+      sorted(endsOf(joinState.reports)),
+    );
+  return parts.join('|');
 }
 
-function databaseOf(actor: Actor): Database {
-  return { actor, stored: [], replaced: [], ended: [], lost: [] };
+function reportKey({ actor, isAccepted, stored, lastSeqs, successions }: ShardReport): string {
+  return [actor, isAccepted, sorted(stored), sorted(lastSeqs), signaturesOf(successions)].join(';');
 }
 
-function change(state: State, region: Region, changes: Partial<Database>): State {
+function signaturesOf(successions: Iterable<Succession>): string {
+  return sorted([...successions].map(({ signature }) => signature));
+}
+
+function sorted(items: Iterable<unknown>): string {
+  return [...items].map(String).sort().join(' ');
+}
+
+/** The name of the actor stands for the signature of its claim. */
+function databaseOf(actor: Actor, replaces: readonly string[], stored: Sorted<Actor>): Database {
+  const claim = { actor, replaces, signature: actor };
+  const successions = new Map([[regionOf(actor), claim]]);
+  const actors = replaces.length === 0 ? firstActors : { ...firstActors, isJoined: false, successions };
+  const joinState = initialJoinState(actors);
   return {
-    ...state,
-    databases: { ...state.databases, [region]: { ...state.databases[region], ...changes } },
+    actor,
+    claim,
+    stored,
+    cursors: cursorsOf(stored),
+    actors,
+    joinState,
+    action: 'none',
+    arrived: noReports,
   };
 }
 
-/** `database` learns from `source` where these actors end. */
-function withEnds(database: Database, source: Pick<Database, 'lost'>, actors: readonly Actor[]): Database {
-  const lost = source.lost.filter((actor) => actors.includes(actor));
-  return {
-    ...database,
-    replaced: union(database.replaced, actors),
-    ended: union(database.ended, actors),
-    lost: union(database.lost, lost),
-  };
+function cursorsOf(events: readonly Actor[]): StoredShard['cursors'] {
+  return new Map(events.map((event) => [event, { stored: 1 }]));
+}
+
+function isWaiting({ action }: Database): boolean {
+  return action === 'fetch' || action === 'apply';
+}
+
+function vectorOf(events: readonly Actor[]): VersionVector {
+  return new Map(events.map((event) => [event, 1]));
+}
+
+function isLostFor({ actors }: Database, event: Actor): boolean {
+  return isLost(actors.lastSeqs, { actor: event, seq: 1 });
 }
 
 /** A dependency on a lost event counts as covered. */
-function appliedIn({ contexts }: State, { stored, lost }: Database): Sorted<Actor> {
-  return stored.filter((event) => includesAll([...stored, ...lost], contexts[event] ?? []));
+function appliedIn({ contexts }: State, database: Database): Sorted<Actor> {
+  const isCovered = (event: Actor): boolean => database.stored.includes(event) || isLostFor(database, event);
+  return database.stored.filter((event) => (contexts[event] ?? []).every(isCovered));
+}
+
+function otherRegions({ actor }: Database): readonly Region[] {
+  return regions.filter((region) => region !== regionOf(actor));
+}
+
+function withDatabase(state: State, database: Database): State {
+  return { ...state, databases: { ...state.databases, [regionOf(database.actor)]: database } };
+}
+
+function withEvent(state: State, database: Database, event: Actor): State {
+  const stored = union(database.stored, [event]);
+  return withDatabase(state, { ...database, stored, cursors: cursorsOf(stored) });
 }
 
 function numberOf(actor: Actor): number {
   return Number(actor.split('~')[1]);
-}
-
-function earlierActors(actor: Actor): readonly Actor[] {
-  const region = actor.split('~')[0] as Region;
-  return Array.from({ length: numberOf(actor) - 1 }, (_, index): Actor => `${region}~${index + 1}`);
 }
 
 function union<T extends string>(set: Sorted<T>, more: readonly T[]): Sorted<T> {
