@@ -23,10 +23,11 @@ function check({ moves = noMoves, ...change }: Partial<ReadinessInput & { moves:
     shards: 16,
     ...input,
   });
-  if (found.kind === 'pending' && found.reason !== undefined) return `waits for ${found.reason}`;
   if (found.kind === 'pending') {
-    const where = found.waitsForShard === undefined ? '' : ` of shard ${found.waitsForShard}`;
-    return `waits for ${found.waitsFor.actor}:${found.waitsFor.seq}${where}`;
+    const { cause } = found;
+    if (!('dot' in cause)) return `waits for ${cause.kind}`;
+    const where = cause.kind === 'dependency' ? ` of shard ${cause.shard}` : '';
+    return `waits for ${cause.dot.actor}:${cause.dot.seq}${where}`;
   }
   return found.kind === 'quarantined' ? found.reason : 'ready';
 }

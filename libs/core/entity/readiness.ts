@@ -17,28 +17,24 @@ export type QuarantinedReason =
   | 'duplicate_in_context'
   | 'policy_mismatch';
 
+/** Why a stored event is pending. Each cause ends without an operator. */
+export type WaitCause =
+  /** The event had seen `dot`, an event of its entity that is not applied here yet. */
+  | { readonly kind: 'predecessor'; readonly dot: Dot }
+  /** The event depends on `dot` of `shard`, which is not covered here yet (PROTOCOL §7). */
+  | { readonly kind: 'dependency'; readonly dot: Dot; readonly shard: number }
+  /** The types of its region are not compared yet, so the event itself was not checked (PROTOCOL §12). */
+  | { readonly kind: 'policies' }
+  /** The event is strong, and not known to be decided (PROTOCOL §8). */
+  | { readonly kind: 'undecided' }
+  /** The event belongs to a later phase of its type. The move between eventual and strong is not decided here yet. */
+  | { readonly kind: 'type_moving' }
+  /** The history of its entity is read first, outside of batches. */
+  | { readonly kind: 'rebuilding' };
+
 export type Readiness =
   | { readonly kind: 'ready' }
-  /**
-   * Ready once `waitsFor` is applied to the entity, or, with `waitsForShard`, once that dependency is
-   * covered.
-   */
-  | {
-      readonly kind: 'pending';
-      readonly waitsFor: Dot;
-      readonly waitsForShard?: number;
-      readonly reason?: undefined;
-    }
-  /**
-   * `type_moving`: the event belongs to a later phase of its type. The move between eventual and strong is not
-   * decided here yet. `rebuilding`: the entity's history is read first, outside of batches.
-   */
-  | {
-      readonly kind: 'pending';
-      readonly reason: 'type_moving' | 'rebuilding';
-      readonly waitsFor?: undefined;
-      readonly waitsForShard?: undefined;
-    }
+  | { readonly kind: 'pending'; readonly cause: WaitCause }
   /** Needs an operator. Later events of the entity are quarantined too; other entities are not affected. */
   | { readonly kind: 'quarantined'; readonly reason: QuarantinedReason };
 
@@ -80,13 +76,12 @@ export function checkReadiness(input: ReadinessInput): Readiness {
   const { event, seen } = input;
   const reason = quarantineReason(input);
   if (reason !== undefined) return { kind: 'quarantined', reason };
-  if (input.phase === 'early') return { kind: 'pending', reason: 'type_moving' };
-  const waitsFor = firstMissing({ wanted: event.context, have: seen });
-  if (waitsFor !== undefined) return { kind: 'pending', waitsFor };
-  const { missingDependency: missing } = input;
-  return missing === undefined
-    ? ready
-    : { kind: 'pending', waitsFor: missing.dot, waitsForShard: missing.shard };
+  if (input.phase === 'early') return { kind: 'pending', cause: { kind: 'type_moving' } };
+  const predecessor = firstMissing({ wanted: event.context, have: seen });
+  if (predecessor !== undefined) return { kind: 'pending', cause: { kind: 'predecessor', dot: predecessor } };
+  if (input.missingDependency === undefined) return ready;
+  const { dot, shard } = input.missingDependency;
+  return { kind: 'pending', cause: { kind: 'dependency', dot, shard } };
 }
 
 function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined {

@@ -1,6 +1,7 @@
 import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import type { UnappliedRow } from '../ports/event-log.js';
+import { causeOf } from '../ports/pending-rows.js';
 import type { AntiEntropy } from './anti-entropy.js';
 import type { RegionCursors } from './region-cursors.js';
 import type { WorkQueue } from '../executor/work-queue.js';
@@ -33,12 +34,13 @@ export class DependencyWatch {
 
   /** A shard was acquired or committed to. @param arrived events that are unapplied since this commit */
   committed(state: ShardState, arrived: Iterable<UnappliedRow>): void {
-    for (const { waitsForShard, waitsFor, dot, entity } of arrived) {
-      if (waitsFor === undefined) continue;
-      if (waitsForShard !== undefined) {
+    for (const row of arrived) {
+      const cause = causeOf(row);
+      if (cause?.kind === 'dependency') {
         this.dependentShards.add(state.shard);
-        this.parts.antiEntropy.reportDependency(waitsForShard, waitsFor, regionOf(dot.actor));
-      } else if (isFinal(state, waitsFor)) this.parts.workQueue.replay(state.shard, entity);
+        this.parts.antiEntropy.reportDependency(cause.shard, cause.dot, regionOf(row.dot.actor));
+      } else if (cause?.kind === 'predecessor' && isFinal(state, cause.dot))
+        this.parts.workQueue.replay(state.shard, row.entity);
     }
     if (this.dependentShards.size === 0) return;
     // The dependencies may have been applied before this shard was added to `dependentShards`.

@@ -2,7 +2,7 @@ import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
-import type { Readiness, QuarantinedReason } from '@atoll/core/entity/readiness.js';
+import type { QuarantinedReason } from '@atoll/core/entity/readiness.js';
 import type { MutationRow, ConflictRow } from '../ports/event-log.js';
 
 /** A command that was not executed. */
@@ -31,8 +31,6 @@ export type CommandDecision =
       readonly dependencies?: Dependencies;
     }
   | Refused;
-
-export type PendingReadiness = Extract<Readiness, { readonly kind: 'pending' }>;
 
 /**
  * What happened to a received event. `early`: events before it are missing. `fork`: two events have the same dot.

@@ -32,7 +32,8 @@ import { entityQuarantined } from './batch-result.js';
 import type { UnstampedEvent } from './batch-context.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { Cursor, ShardState } from '../shard/shard-state.js';
-import { undecidedReason, type MutationRow, type DiscardedRow } from '../ports/event-log.js';
+import type { MutationRow, DiscardedRow } from '../ports/event-log.js';
+import { pendingRow } from '../ports/pending-rows.js';
 import { toUndecided, type StrongShard, type UndecidedEvent } from '../shard/strong-shard.js';
 
 /** The parts of the batch that its strong log uses. */
@@ -169,11 +170,11 @@ export class BatchStrongLog {
 
   /** Keeps a stored event unapplied, and so invisible, until it is decided. */
   addUndecided(event: Event): void {
-    const { dot, entity } = event;
+    const { dot } = event;
     const bytes = this.context.bytesOf(dot);
     this.addedBytes += bytes;
     this.added.set(dotKey(dot), { ...toUndecided(event), event, bytes });
-    this.context.unapplied.add({ dot, entity, state: 'pending', reason: undecidedReason });
+    this.context.unapplied.add(pendingRow(event, { kind: 'undecided' }));
   }
 
   /**

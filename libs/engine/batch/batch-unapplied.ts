@@ -1,11 +1,10 @@
 import { copyMap, getOrPut } from '@atoll/core/encoding/collections.js';
-import { dotKey, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import type { QuarantinedReason } from '@atoll/core/entity/readiness.js';
-import type { PendingReadiness } from './batch-result.js';
-import { rebuildingReason } from '../shard/strong-shard.js';
-import { undecidedReason, type UnappliedRow } from '../ports/event-log.js';
+import type { QuarantinedReason, WaitCause } from '@atoll/core/entity/readiness.js';
+import type { UnappliedRow } from '../ports/event-log.js';
+import { hasCause, isWaitingFor, pendingRow } from '../ports/pending-rows.js';
 import { DependentEvents } from '../shard/dependent-events.js';
 import type { UnappliedIndex } from '../shard/unapplied-index.js';
 import { UnappliedSeqs } from '../shard/unapplied-seqs.js';
@@ -43,10 +42,10 @@ export class BatchUnapplied {
     return this.byDot(key).get(dotKey(dot))?.state === 'pending';
   }
 
-  /** Whether the event was valid when it arrived. One that waits for itself was not checked (PROTOCOL §12). */
+  /** Whether the event was valid when it arrived. One that waits for policies was not checked (PROTOCOL §12). */
   isChecked(key: string, dot: Dot): boolean {
     const row = this.byDot(key).get(dotKey(dot));
-    return row?.state === 'pending' && !(row.waitsFor && sameDot(row.waitsFor, dot));
+    return row?.state === 'pending' && !isWaitingFor(row, 'policies');
   }
 
   isQuarantined(key: string): boolean {
@@ -57,7 +56,7 @@ export class BatchUnapplied {
 
   /** Whether events of the entity wait until its rebuild is prepared. */
   isRebuilding(key: string): boolean {
-    return !this.isEmpty && this.rowsOf(key).some(({ reason }) => reason === rebuildingReason);
+    return !this.isEmpty && this.rowsOf(key).some((row) => isWaitingFor(row, 'rebuilding'));
   }
 
   add(row: UnappliedRow): void {
@@ -71,9 +70,8 @@ export class BatchUnapplied {
     this.changeSeqs(row.dot.actor).add(row);
   }
 
-  addPending({ dot, entity }: Event, { waitsFor, waitsForShard, reason }: PendingReadiness): void {
-    const cause = waitsFor ? { waitsFor, ...(waitsForShard !== undefined && { waitsForShard }) } : { reason };
-    this.add({ dot, entity, state: 'pending', ...cause });
+  addPending(event: Event, cause: WaitCause): void {
+    this.add(pendingRow(event, cause));
   }
 
   /**
@@ -86,7 +84,7 @@ export class BatchUnapplied {
     this.add({ dot, entity, state: 'quarantined', reason });
     let quarantined = 1;
     for (const row of this.rowsOf(entityKey(entity))) {
-      const isUndecided = row.reason === undecidedReason;
+      const isUndecided = isWaitingFor(row, 'undecided');
       if (row.state !== 'pending' || isUndecided || row.dot.actor === ownActor) continue;
       this.add({ dot: row.dot, entity, state: 'quarantined', reason: 'quarantined' });
       quarantined += 1;
@@ -95,10 +93,8 @@ export class BatchUnapplied {
   }
 
   /** Whether a row has to be written again, because the event waits for something else now, or is no longer watched. */
-  isChanged(row: UnappliedRow, now: PendingReadiness): boolean {
-    if (row.state === 'quarantined' || row.waitsForShard !== now.waitsForShard) return true;
-    if (now.reason !== undefined && row.reason === now.reason) return false;
-    if (!row.waitsFor || !now.waitsFor || !sameDot(row.waitsFor, now.waitsFor)) return true;
+  isChanged(row: UnappliedRow, now: WaitCause): boolean {
+    if (!hasCause(row, now)) return true;
     return !this.added.has(dotKey(row.dot)) && !this.committed.isWatched(row);
   }
 

@@ -7,12 +7,12 @@ import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.
 import { unreadableType } from '@atoll/core/events/event-codec.js';
 import { missingDependency, type Dependency } from '@atoll/core/sessions/dependencies.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
-import { undecidedReason, type UnappliedRow } from '../ports/event-log.js';
-import { movingReason, rebuildingReason } from '../shard/strong-shard.js';
+import type { UnappliedRow } from '../ports/event-log.js';
+import { causeOf, isWaitingFor } from '../ports/pending-rows.js';
 import { Missing, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';
 import type { BatchMutations } from './batch-mutations.js';
-import type { BatchCounts, PendingReadiness } from './batch-result.js';
+import type { BatchCounts } from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import type { WorkingEntity } from './working-entity.js';
 
@@ -34,7 +34,7 @@ export interface EventApplierParts {
 }
 
 const noDots: readonly Dot[] = [];
-const rebuilding: PendingReadiness = { kind: 'pending', reason: rebuildingReason };
+const rebuilding = { kind: 'pending', cause: { kind: 'rebuilding' } } as const;
 
 /**
  * Applies stored events when they are ready: what they had seen is applied, what they depend on is applied, and their type
@@ -75,14 +75,14 @@ export class EventApplier {
     )
       return;
     this.applyWhileReady(key, (row) => {
-      if (row.state === 'pending' && row.reason === undecidedReason) return undefined;
+      if (isWaitingFor(row, 'undecided')) return undefined;
       const event = this.parts.storedEvent(row.dot);
       const result = this.groupReadiness(event, () => false);
       if (result.kind === 'ready') return this.applyUnapplied(event);
       if (result.kind === 'pending' && this.isOrphaned(event)) return this.discardUnapplied(event);
-      if (result.kind === 'pending' && this.unapplied.isChanged(row, result))
-        this.unapplied.addPending(event, result);
-      else if (result.kind === 'quarantined' && (row.state === 'pending' || row.reason === movingReason))
+      if (result.kind === 'pending' && this.unapplied.isChanged(row, result.cause))
+        this.unapplied.addPending(event, result.cause);
+      else if (result.kind === 'quarantined' && row.state === 'pending')
         this.addQuarantined(event, result.reason);
       return undefined;
     });
@@ -142,7 +142,8 @@ export class EventApplier {
       const result = results[at];
       if (result?.kind === 'quarantined') this.addQuarantined(event, result.reason);
       else if (isAnyQuarantined) this.addQuarantined(event, 'quarantined');
-      else if (pending) this.unapplied.addPending(event, result?.kind === 'pending' ? result : pending);
+      else if (pending)
+        this.unapplied.addPending(event, (result?.kind === 'pending' ? result : pending).cause);
       else this.parts.entities.apply(event, this.duplicateDots(event));
     }
     if (isAnyQuarantined || pending) return;
@@ -153,10 +154,11 @@ export class EventApplier {
   private applyPending(entity: WorkingEntity): void {
     if (this.unapplied.isEmpty) return;
     this.applyWhileReady(entity.key, (row) => {
-      // Events that wait for another shard, or for a decision, are replayed when that arrives.
-      if (row.state !== 'pending' || row.waitsForShard !== undefined || row.reason !== undefined)
-        return undefined;
-      return row.waitsFor && !includes(entity.seen, row.waitsFor) ? undefined : this.retryPending(row);
+      // Events with another cause are replayed when that ends.
+      const cause = causeOf(row);
+      return cause?.kind === 'predecessor' && includes(entity.seen, cause.dot)
+        ? this.retryPending(row)
+        : undefined;
     });
   }
 
@@ -165,9 +167,9 @@ export class EventApplier {
     const event = this.parts.storedEvent(dot);
     const result = this.groupReadiness(event, (other) => this.isQuarantined(other));
     if (result.kind === 'quarantined') this.addQuarantined(event, result.reason);
-    else if (result.kind === 'pending') this.unapplied.addPending(event, result);
+    else if (result.kind === 'pending') this.unapplied.addPending(event, result.cause);
     else if (this.groupOf(event).some((one) => this.isRebuilding(one)))
-      this.unapplied.addPending(event, rebuilding);
+      this.unapplied.addPending(event, rebuilding.cause);
     else return this.applyUnapplied(event);
     return undefined;
   }
@@ -227,7 +229,7 @@ export class EventApplier {
     const { context } = this;
     const { actor } = event.dot;
     // PROTOCOL §12: the region's policies have to be compared first. Its events are replayed after that.
-    if (!context.arePoliciesCompared(actor)) return { kind: 'pending', waitsFor: event.dot };
+    if (!context.arePoliciesCompared(actor)) return { kind: 'pending', cause: { kind: 'policies' } };
     const type = context.types.get(event.entity.type);
     const readiness = checkReadiness({
       type,
@@ -268,7 +270,7 @@ export class EventApplier {
     if (epoch !== undefined || this.unapplied.isEmpty) return noDots;
     const key = entityKey(entity);
     if (this.unapplied.isChecked(key, dot)) return noDots;
-    return this.unapplied.rowsOf(key).flatMap((row) => (row.reason === undecidedReason ? [] : [row.dot]));
+    return this.unapplied.rowsOf(key).flatMap((row) => (isWaitingFor(row, 'undecided') ? [] : [row.dot]));
   }
 
   private missingDependencyOf({ dependencies }: Event): Dependency | undefined {

@@ -10,7 +10,6 @@ import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CommandDecider } from '../escrow/command-decider.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
-import { undecidedReason } from '../ports/event-log.js';
 import { type ShardState, checkStrongRead } from '../shard/shard-state.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
@@ -24,6 +23,7 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ResponseRoom } from './response-room.js';
 import { areOfOneMoment } from '../shard/partition-groups.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import { isWaitingFor } from '../ports/pending-rows.js';
 
 export interface StrongCommandsParts {
   readonly workQueue: WorkQueue;
@@ -286,7 +286,7 @@ export class StrongCommands {
           'entity_quarantined',
           'an event of this entity is quarantined until an operator acts',
         );
-      if (row.reason !== undecidedReason || strong.mayBeAcknowledged(row.dot)) return true;
+      if (!isWaitingFor(row, 'undecided') || strong.mayBeAcknowledged(row.dot)) return true;
     }
     return false;
   }

@@ -29,12 +29,12 @@ import {
 } from '../batch/conflict-changes.js';
 import { sleep } from '../ports/clock.js';
 import { LogUnavailable } from '../ports/event-log.js';
+import { causeOf } from '../ports/pending-rows.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import { decodeStored } from '../shard/decode-stored-state.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import { bytesOf } from '../shard/entity-cache.js';
-import { rebuildingReason } from '../shard/strong-shard.js';
 import { eventsAtOnce } from '../executor/events-at-once.js';
 import { checkReadable } from '../executor/readable-history.js';
 import type { WorkQueue } from '../executor/work-queue.js';
@@ -241,9 +241,10 @@ export class EntityCheckpoints implements Checkpoints {
     let known = seen;
     for (const event of events.toSorted((a, b) => causalSize(a.context) - causalSize(b.context))) {
       const row = unapplied.get(dotKey(event.dot));
-      if (row?.state !== 'pending' || pending.length === pendingMax) continue;
-      const isNext = row.reason === undefined && row.waitsForShard === undefined && !isRepeated;
-      if (row.reason !== rebuildingReason && !(isNext && covers(known, event.context))) continue;
+      const cause = row && causeOf(row)?.kind;
+      if (cause === undefined || pending.length === pendingMax) continue;
+      const isNext = (cause === 'predecessor' || cause === 'policies') && !isRepeated;
+      if (cause !== 'rebuilding' && !(isNext && covers(known, event.context))) continue;
       pending.push(event);
       known = withDot(known, event.dot);
     }

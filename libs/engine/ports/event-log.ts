@@ -99,16 +99,14 @@ export interface MutationRow {
 /** An event is unapplied for this reason until it is decided or discarded. */
 export const undecidedReason = 'undecided';
 
-/** An event that is stored but not applied. */
+/** An event that is stored but not applied. `pending-rows.ts` writes and reads why a pending one waits. */
 export interface UnappliedRow {
   readonly dot: Dot;
   readonly entity: EntityRef;
   readonly state: 'pending' | 'quarantined';
-  /** The missing event that a pending one waits for. */
   readonly waitsFor?: Dot;
-  /** Shard of `waitsFor`, if it is a causal dependency. Absent: `waitsFor` is an event of the same entity. */
   readonly waitsForShard?: number;
-  /** Why the event is quarantined. */
+  /** Of a quarantined event: a `QuarantinedReason`. */
   readonly reason?: string;
 }
 

@@ -1,4 +1,4 @@
-import { regionOf, sameDot } from '@atoll/core/clocks/dot.js';
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { DependencyWatch } from '../anti-entropy/dependency-watch.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
@@ -13,6 +13,7 @@ import type { OutdatedEntities } from '../history/outdated-entities.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { FeedEventCache } from '../feed/feed-event-cache.js';
 import type { ShardImage, UnappliedRow } from '../ports/event-log.js';
+import { isWaitingFor } from '../ports/pending-rows.js';
 import { acksOf } from '../replication/acks.js';
 import type { Consumer } from '../replication/consumer.js';
 import type { MissingRanges } from '../replication/missing-ranges.js';
@@ -21,7 +22,6 @@ import type { Publisher } from '../replication/publisher.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
 import type { EntityCache } from '../shard/entity-cache.js';
-import { rebuildingReason } from '../shard/strong-shard.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -106,14 +106,11 @@ export class ShardLifecycle implements ShardListener {
 
 /**
  * Entities with events that the last owner could not apply, and this process perhaps can: it may have newer code, or know the
- * policies of more regions. An event that waits for itself waits for the policies of its region.
+ * policies of more regions.
  */
 function retryable(unapplied: readonly UnappliedRow[]): Iterable<UnappliedRow['entity']> {
   const rows = unapplied.filter(
-    ({ state, dot, waitsFor, reason }) =>
-      state === 'quarantined' ||
-      reason === rebuildingReason ||
-      (waitsFor !== undefined && sameDot(dot, waitsFor)),
+    (row) => row.state === 'quarantined' || isWaitingFor(row, 'rebuilding') || isWaitingFor(row, 'policies'),
   );
   return new Map(rows.map(({ entity }) => [entityKey(entity), entity])).values();
 }

@@ -2,6 +2,7 @@ import { dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { UnappliedRow } from '../ports/event-log.js';
+import { causeOf } from '../ports/pending-rows.js';
 import { SortedSeqs } from './sorted-seqs.js';
 
 /** The events that wait for dependencies in one stream. */
@@ -20,30 +21,32 @@ export class DependentEvents {
   private readonly byShard = new Map<number, Map<Actor, Dependents>>();
 
   add(row: UnappliedRow): void {
-    const { waitsFor, waitsForShard } = row;
-    if (!waitsFor || waitsForShard === undefined) return;
-    const ofShard = getOrPut(this.byShard, waitsForShard, () => new Map<Actor, Dependents>());
-    const { seqs, bySeq } = getOrPut(ofShard, waitsFor.actor, noDependents);
-    seqs.add(waitsFor.seq);
-    getOrPut(bySeq, waitsFor.seq, () => new Map<string, UnappliedRow>()).set(dotKey(row.dot), row);
+    const cause = causeOf(row);
+    if (cause?.kind !== 'dependency') return;
+    const ofShard = getOrPut(this.byShard, cause.shard, () => new Map<Actor, Dependents>());
+    const { seqs, bySeq } = getOrPut(ofShard, cause.dot.actor, noDependents);
+    seqs.add(cause.dot.seq);
+    getOrPut(bySeq, cause.dot.seq, () => new Map<string, UnappliedRow>()).set(dotKey(row.dot), row);
   }
 
-  delete({ dot, waitsFor, waitsForShard }: UnappliedRow): void {
-    if (!waitsFor || waitsForShard === undefined) return;
-    const ofShard = this.byShard.get(waitsForShard);
-    const dependents = ofShard?.get(waitsFor.actor);
-    const rows = dependents?.bySeq.get(waitsFor.seq);
-    if (!ofShard || !dependents || !rows?.delete(dotKey(dot)) || rows.size > 0) return;
-    dependents.bySeq.delete(waitsFor.seq);
-    dependents.seqs.delete(waitsFor.seq);
-    if (dependents.seqs.isEmpty) ofShard.delete(waitsFor.actor);
-    if (ofShard.size === 0) this.byShard.delete(waitsForShard);
+  delete(row: UnappliedRow): void {
+    const cause = causeOf(row);
+    if (cause?.kind !== 'dependency') return;
+    const ofShard = this.byShard.get(cause.shard);
+    const dependents = ofShard?.get(cause.dot.actor);
+    const rows = dependents?.bySeq.get(cause.dot.seq);
+    if (!ofShard || !dependents || !rows?.delete(dotKey(row.dot)) || rows.size > 0) return;
+    dependents.bySeq.delete(cause.dot.seq);
+    dependents.seqs.delete(cause.dot.seq);
+    if (dependents.seqs.isEmpty) ofShard.delete(cause.dot.actor);
+    if (ofShard.size === 0) this.byShard.delete(cause.shard);
   }
 
-  has({ dot, waitsFor, waitsForShard }: UnappliedRow): boolean {
-    if (!waitsFor || waitsForShard === undefined) return false;
-    const dependents = this.byShard.get(waitsForShard)?.get(waitsFor.actor);
-    return dependents?.bySeq.get(waitsFor.seq)?.has(dotKey(dot)) === true;
+  has(row: UnappliedRow): boolean {
+    const cause = causeOf(row);
+    if (cause?.kind !== 'dependency') return false;
+    const dependents = this.byShard.get(cause.shard)?.get(cause.dot.actor);
+    return dependents?.bySeq.get(cause.dot.seq)?.has(dotKey(row.dot)) === true;
   }
 
   get isEmpty(): boolean {

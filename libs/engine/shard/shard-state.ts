@@ -2,7 +2,8 @@ import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import type { HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { type VersionVector, covers, seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { undecidedReason, type Fence, type ShardImage } from '../ports/event-log.js';
+import type { Fence, ShardImage } from '../ports/event-log.js';
+import { isWaitingFor } from '../ports/pending-rows.js';
 import type { StoppedStream } from '../ports/service.js';
 import { StrongShard } from './strong-shard.js';
 import { noKnownMutations, type KnownMutations } from './known-mutations.js';
@@ -79,7 +80,7 @@ export function createShardState(
   strong.restore(
     image.promised,
     termStarts,
-    image.unapplied.filter(({ reason }) => reason === undecidedReason),
+    image.unapplied.filter((row) => isWaitingFor(row, 'undecided')),
   );
   strong.restoreMoves(moves);
   const unapplied = new UnappliedIndex();

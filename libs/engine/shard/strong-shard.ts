@@ -51,12 +51,6 @@ export function toUndecided({ dot, entity, epoch, group }: Event): UndecidedEven
   };
 }
 
-/** An event is unapplied for this reason if its type was moved before it, and the move is not decided here yet. */
-export const movingReason = 'type_moving';
-
-/** An event is unapplied for this reason while the history of its entity is read, outside of batches. */
-export const rebuildingReason = 'rebuilding';
-
 /** Discarded events that are kept in memory for requests that wait for them. */
 const discardedMax = 4_096;
 

@@ -1,8 +1,8 @@
 import { dotKey, regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import { movingReason } from './strong-shard.js';
 import type { UnappliedRow } from '../ports/event-log.js';
+import { isWaitingFor } from '../ports/pending-rows.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import { DependentEvents } from './dependent-events.js';
 import { UnappliedSeqs } from './unapplied-seqs.js';
@@ -31,7 +31,7 @@ export class UnappliedIndex {
     if (row.state === 'quarantined') this.quarantinedCount += 1;
     else {
       this.pendingCount += 1;
-      if (row.reason === movingReason) this.waitingForMoves.set(dotKey(row.dot), row);
+      if (isWaitingFor(row, 'type_moving')) this.waitingForMoves.set(dotKey(row.dot), row);
       this.dependents.add(row);
     }
   }
@@ -117,7 +117,7 @@ export class UnappliedIndex {
 
   /** Whether `takeCovered` will return the event's entity once its dependency is covered. */
   isWatched(row: UnappliedRow): boolean {
-    return row.waitsForShard === undefined || this.dependents.has(row);
+    return !isWaitingFor(row, 'dependency') || this.dependents.has(row);
   }
 
   /**

@@ -1,9 +1,10 @@
-import { undecidedReason, type UnappliedRow } from '../ports/event-log.js';
+import type { UnappliedRow } from '../ports/event-log.js';
+import { isWaitingFor } from '../ports/pending-rows.js';
 import { SortedSeqs } from './sorted-seqs.js';
 
 /** Whether events that depend on this one have to wait. They do not wait for quarantined and undecided events. */
-export function isAwaited({ state, reason }: UnappliedRow): boolean {
-  return state === 'pending' && reason !== undecidedReason;
+export function isAwaited(row: UnappliedRow): boolean {
+  return row.state === 'pending' && !isWaitingFor(row, 'undecided');
 }
 
 /** Sequence numbers of one actor's unapplied events. */
@@ -43,7 +44,7 @@ export class UnappliedSeqs {
     this.all.add(seq);
     if (isAwaited(row)) this.pending.add(seq);
     else this.pending.delete(seq);
-    if (row.reason === undecidedReason && row.state === 'pending') this.undecided.add(seq);
+    if (isWaitingFor(row, 'undecided')) this.undecided.add(seq);
     else this.undecided.delete(seq);
   }
 
