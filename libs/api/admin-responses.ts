@@ -1,4 +1,6 @@
 import { z } from 'zod';
+import { joinSteps } from '@atoll/core/lifecycle/join-state.js';
+import { regionStates } from '@atoll/core/lifecycle/region-state.js';
 
 /** Response bodies under /v1/admin. */
 
@@ -14,6 +16,14 @@ export const topology = z
     owned: z.array(z.number().int()),
     ready: z.boolean(),
     problem: z.string().nullable().meta({ description: 'Why the process is not ready; null if it is' }),
+    state: z.enum(regionStates).meta({
+      description:
+        '`checking`: the region looks for evidence that its database lacks nothing; `stopped`: the database lacks commits; `joining`: a new database fetches what it lacks',
+    }),
+    step: z.enum(joinSteps).nullable().meta({ description: 'The step at which a joining region waits' }),
+    waitsFor: z
+      .array(z.string())
+      .meta({ description: 'The regions for which a checking or joining region waits' }),
     isolated: z.boolean().meta({ description: 'True while the local Kafka cluster cannot be read' }),
     clock: z
       .strictObject({
@@ -244,7 +254,7 @@ export const regionJoin = z
     region: z.string(),
     applied: z
       .boolean()
-      .meta({ description: 'Whether the region has a new identity because of this request' }),
+      .meta({ description: 'Whether this request gave the region a new identity, or ended its wait' }),
     state: z.enum(['stopped', 'removed', 'joining', 'joined']).meta({
       description:
         '`stopped`: the region waits for this request; `removed`: it runs, but another region has removed it; `joining`: it fetches what its database lacks; `joined`: it needs nothing',

@@ -274,7 +274,15 @@ export const drainEscrowRequest = z
     dryRun,
   })
   .meta({ id: 'DrainEscrowRequest' });
-export const joinRegionRequest = z.strictObject({ dryRun }).meta({ id: 'JoinRegionRequest' });
+export const joinRegionRequest = z
+  .strictObject({
+    notRestored: z.boolean().optional().meta({
+      description:
+        'States that the database has all commits that it ever had. A region that waits for evidence of that continues under its identity',
+    }),
+    dryRun,
+  })
+  .meta({ id: 'JoinRegionRequest' });
 export const removeRegionRequest = z
   .strictObject({
     region: z

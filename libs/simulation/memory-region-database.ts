@@ -1,4 +1,5 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
+import { formatEpoch, parseEpoch } from '@atoll/core/consensus/epoch.js';
 import type { DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import type { MemoryDatabase } from './memory-database.js';
 
@@ -21,8 +22,13 @@ export class MemoryRegionDatabase implements RegionDatabase {
     return { actor, isConfirmed, serverStart: String(serverStart), isServerChecked, renewals, loss };
   }
 
-  async confirm(serverStart: string, isConfirmed: boolean): Promise<void> {
+  async confirm(serverStart: string, isConfirmed: boolean, skippedEpochs: number): Promise<void> {
     if (this.database.identity.actor !== this.actor) return;
+    if (this.database.checkedServerStart !== Number(serverStart))
+      for (const table of this.database.shards) {
+        const epoch = table.promised === '' ? undefined : parseEpoch(table.promised);
+        if (epoch) table.promised = formatEpoch({ ...epoch, counter: epoch.counter + skippedEpochs });
+      }
     this.database.isConfirmed ||= isConfirmed;
     this.database.checkedServerStart = Number(serverStart);
   }

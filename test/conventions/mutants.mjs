@@ -538,11 +538,20 @@ export const mutants = [
   {
     rule: '§9',
     name: 'a region serves after its database returned to an earlier state',
-    file: 'libs/engine/lifecycle/database-guard.ts',
-    find: 'if (renewals > state.renewals)',
-    replace: 'if (renewals > 2 * state.renewals)',
+    file: 'libs/core/lifecycle/region-state.ts',
+    find: 'countOf(check.heartbeat)) > database.renewals',
+    replace: 'countOf(check.heartbeat)) > 2 * database.renewals',
     spec: 'libs/engine/lifecycle/database-guard.spec.ts',
     test: 'stops when another region knows a later state',
+  },
+  {
+    rule: '§9',
+    name: 'a region continues after a start of its Postgres because time has passed',
+    file: 'libs/core/lifecycle/region-state.ts',
+    find: "if (database.isServerChecked) return 'confirmed';",
+    replace: "if (database.isServerChecked || check.isOverdue) return 'confirmed';",
+    spec: 'libs/engine/lifecycle/restored-database.spec.ts',
+    test: 'waits while only a region responds that was down since before the snapshot',
   },
   {
     rule: '§9',

@@ -18,6 +18,7 @@ interface RegionFlags extends EndpointFlags {
   readonly strongMember?: boolean;
   readonly witness?: boolean;
   readonly stopped?: boolean;
+  readonly notRestored?: boolean;
   readonly apply?: boolean;
   readonly maxWait: number;
 }
@@ -39,14 +40,18 @@ export function addRegionCommands(program: Command, invocation: Invocation): voi
     .description(
       'let a region continue after its database was lost, restored, or replaced by a standby that lags behind, or after it was removed',
     )
+    .option(
+      '--not-restored',
+      'for a region that waits for evidence: confirms that its database lacks nothing. If it does, the regions fork',
+    )
     .option('--apply', 'make the change; without it, only show what the database lacks')
     .action((name: string, flags: RegionFlags) =>
       invocation.run(async (output) => {
         const target = chooseRegion(await connectRegions(flags), name);
-        const join = await joinRegion(target, { dryRun: flags.apply !== true }, (reason) =>
-          output.warn(`waiting: ${reason}`),
-        );
-        output.answer(join, () => describeJoin(join, output));
+        const notRestored = flags.notRestored === true;
+        const request = { dryRun: flags.apply !== true, ...(notRestored && { notRestored }) };
+        const join = await joinRegion(target, request, (reason) => output.warn(`waiting: ${reason}`));
+        output.answer(join, () => describeJoin(join, notRestored, output));
         return exitCodes.ok;
       }),
     );
@@ -185,11 +190,13 @@ function describeRemoval(name: string, { state }: RegionRemoval): string {
 
 function describeJoin(
   { region, state, applied, reason, missingEvents, eventsOnlyHere }: RegionJoin,
+  notRestored: boolean,
   output: Output,
 ): void {
+  if (notRestored && applied) return output.say(`${region} continues with its database`);
   if (state === 'joined') return output.say(`${region} needs no new identity: nothing to change`);
   if (reason !== null) output.say(reason);
-  if (state !== 'joining' || applied)
+  if (!notRestored && (state !== 'joining' || applied))
     output.say(
       `its database lacks ${missingEvents} of its events, and has ${eventsOnlyHere} that no other region has`,
     );

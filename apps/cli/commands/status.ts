@@ -72,9 +72,9 @@ type RegionStatus =
       readonly cutOffFrom: readonly string[];
     });
 
-/** Without its database, a region sends no heartbeats. */
+/** Without a database that it may use, a region sends no heartbeats. */
 function isDown(answer: RunningStatus | DownStatus): boolean {
-  return !answer.up || answer.strong === undefined;
+  return !answer.up || answer.strong === undefined || ['checking', 'stopped'].includes(answer.topology.state);
 }
 
 function withContacts(answers: readonly (RunningStatus | DownStatus)[]): readonly RegionStatus[] {
@@ -124,10 +124,12 @@ function show(answers: readonly RegionStatus[], output: Output): void {
     columns: ['region', 'state', 'actor', 'shards owned', 'pending', 'quarantined'],
     rows: answers.map((answer) => {
       if (!answer.up) return [answer.region, 'unreachable'];
-      const { problem, isolated, clock, actor, owned, shards, pending, quarantined } = answer.topology;
+      const { isolated, clock, actor, owned, shards, pending, quarantined } = answer.topology;
       const state = [
-        problem === null ? 'ready' : 'not ready',
-        ...(answer.strong === undefined ? ['its database does not respond'] : []),
+        describeState(answer.topology),
+        ...(answer.strong === undefined && answer.topology.state === 'serving'
+          ? ['its database does not respond']
+          : []),
         ...(isolated ? ['cannot reach its Kafka'] : []),
         ...(answer.cutOffFrom.length > 0 ? [`cut off from ${answer.cutOffFrom.join(', ')}`] : []),
         ...(clock.isTrusted ? [] : [`refuses writes: its clock is ${describeOffset(clock.disagreements)}`]),
@@ -192,6 +194,13 @@ function linkRows(answers: readonly RegionStatus[]): readonly (readonly string[]
     const counts = [sent?.publishBacklog ?? '?', received?.behindHere ?? '?'].map(String);
     return [[from, to, ...counts, received === undefined ? '?' : describeHeartbeat(received)]];
   });
+}
+
+/** `ready`, `stopped`, `joining at step accept, waits for us` */
+function describeState({ state, step, waitsFor, problem }: Topology): string {
+  if (state === 'serving') return problem === null ? 'ready' : 'not ready';
+  const waits = waitsFor.length > 0 ? `, waits for ${waitsFor.join(', ')}` : '';
+  return `${state}${step === null ? '' : ` at step ${step}`}${waits}`;
 }
 
 function describeHeartbeat({ lastHeartbeatMillisAgo: ago }: LinkInfo): string {

@@ -1,18 +1,15 @@
-import type { OperatingError } from '@atoll/core/errors.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { Audit } from '@atoll/engine/runtime/audited.js';
 import type { HistogramName } from '@atoll/engine/ports/telemetry.js';
 import type { PrometheusTelemetry, Quantiles } from '@atoll/adapters/metrics/prometheus.js';
-import type { JoinReport, RegionService } from '@atoll/engine/ports/service.js';
+import type { JoinReport, JoinStatement, RegionService } from '@atoll/engine/ports/service.js';
 import type { ReportError } from './to-atoll-error.js';
 
 /** Dependencies of the operations. */
 export interface ApiContext {
   readonly service: RegionService;
-  /** Why the region does not serve at the moment, if it knows the reason. */
-  readonly notServing?: () => OperatingError | undefined;
   /** Lets the region continue with a database that lacks commits, see `JoinCommand`. Absent: its database is never replaced. */
-  readonly join?: (apply: boolean) => Promise<JoinReport>;
+  readonly join?: (apply: boolean, statement: JoinStatement) => Promise<JoinReport>;
   readonly types: EntityTypes;
   readonly region: string;
   /** All regions, including this one. */

@@ -50,7 +50,7 @@ export class OperationsModule implements OnModuleDestroy {
 
 function apiOf(
   { region }: Settings,
-  { process, notServing, join }: Region,
+  { process, join }: Region,
   { members }: RegionProcessConfig,
   telemetry: PrometheusTelemetry,
   report: ReportError,
@@ -58,7 +58,6 @@ function apiOf(
 ): RegionApi {
   return createRegionApi({
     service: process,
-    notServing,
     join,
     types: process.types,
     region,

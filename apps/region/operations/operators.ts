@@ -19,6 +19,7 @@ import type { ShardOwner } from '@atoll/engine/ports/event-log.js';
 import type {
   EscrowOperationResult,
   JoinReport,
+  JoinStatement,
   LocalStatus,
   RegionService,
   ShardMode,
@@ -46,7 +47,9 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
   return {
     async topology(): Promise<Result<TopologyResponse>> {
       const [status, problem] = await Promise.all([service.status(), whyNotReady()]);
-      const ready = { ready: problem === undefined, problem: problem?.message ?? null };
+      const { state, step, waitsFor } = service.standing();
+      const standing = { state, step, waitsFor: [...waitsFor] };
+      const ready = { ready: problem === undefined, problem: problem?.message ?? null, ...standing };
       const { actor, process, shards, owned, isolated, pending, quarantined } = status;
       const members = [...context.members];
       const own = { region, actor, process, members, shards, owned: [...owned] };
@@ -198,10 +201,11 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
 
     joinRegion(
       request: RequestContext,
-      { dryRun }: { readonly dryRun: boolean },
+      { dryRun, notRestored }: JoinStatement & { readonly dryRun: boolean },
     ): Promise<Result<RegionJoinResponse>> {
-      return audited(request, { action: 'JoinRegion', target: { region }, dryRun }, async () => {
-        const { state, isApplied: applied, reason, missing, onlyHere } = await join(!dryRun);
+      const target = { region, ...(notRestored === true && { notRestored }) };
+      return audited(request, { action: 'JoinRegion', target, dryRun }, async () => {
+        const { state, isApplied: applied, reason, missing, onlyHere } = await join(!dryRun, { notRestored });
         return { body: { region, applied, state, reason, missingEvents: missing, eventsOnlyHere: onlyHere } };
       });
     },

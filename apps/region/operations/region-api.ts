@@ -17,8 +17,8 @@ const gaugesMillisMax = 500;
 
 /** All operations of the API. The HTTP and gRPC controllers only convert requests and results, so both behave alike. */
 export function createRegionApi(context: ApiContext) {
-  const { region, service, report, notServing = () => undefined } = context;
-  const whyNotReady = async (): Promise<OperatingError | undefined> => notServing() ?? service.whyNotReady();
+  const { region, service, report } = context;
+  const whyNotReady = (): Promise<OperatingError | undefined> => service.whyNotReady();
   return {
     region,
     ...entityOperations(context),

@@ -108,8 +108,18 @@ test('no shard is taken over before a server that was started is checked (INV-8)
   const process = { id: 'p', address: '' };
   await sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
   expect(await log.takeOver(0, process, 1_000)).toMatchObject({ kind: 'held' });
-  await log.database.confirm((await log.database.read()).serverStart, true);
+  await log.database.confirm((await log.database.read()).serverStart, true, 0);
   expect(await log.takeOver(0, process, 1_000)).toMatchObject({ kind: 'taken' });
+});
+
+test('skips epochs once for each start of the server, in the shards that have one', async () => {
+  const log = await open();
+  await sql.query(`update atoll.shard_owner set promised_epoch = '2.7' where shard = 0`);
+  await sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
+  const { serverStart } = await log.database.read();
+  await log.database.confirm(serverStart, true, 100);
+  await log.database.confirm(serverStart, true, 100);
+  expect([(await log.loadShard(0)).promised, (await log.loadShard(1)).promised]).toEqual(['2.107', '']);
 });
 
 describe('another actor for the same database', () => {

@@ -283,13 +283,28 @@ export class PostgresRegionDatabase implements RegionDatabase {
     });
   }
 
-  confirm(serverStart: string, isConfirmed: boolean): Promise<void> {
+  confirm(serverStart: string, isConfirmed: boolean, skippedEpochs: number): Promise<void> {
+    const { actor } = this.identity;
     return this.connect(async (client) => {
+      await client.query('begin');
+      const { rowCount } = await client.query(
+        'select from atoll.region_identity where actor = $1 and server_started_at <> $2::timestamptz for update',
+        [actor, serverStart],
+      );
+      // The rows are locked in the order of their shards, as in every statement on several of them.
+      if (rowCount === 1 && skippedEpochs > 0)
+        await client.query(
+          `update atoll.shard_owner
+           set promised_epoch = split_part(promised_epoch, '.', 1) || '.' || (split_part(promised_epoch, '.', 2)::int8 + $1)
+           where shard in (select shard from atoll.shard_owner where promised_epoch <> '' order by shard for update)`,
+          [skippedEpochs],
+        );
       await client.query(
         `update atoll.region_identity set is_confirmed = is_confirmed or $3, server_started_at = $2::timestamptz
          where actor = $1`,
-        [this.identity.actor, serverStart, isConfirmed],
+        [actor, serverStart, isConfirmed],
       );
+      await client.query('commit');
     });
   }
 

@@ -116,7 +116,7 @@ const joinPauseMillis = 500;
  */
 export async function joinRegion(
   region: AdminClient,
-  request: { readonly dryRun: boolean },
+  request: { readonly dryRun: boolean; readonly notRestored?: boolean },
   onWait: (reason: string) => void = () => undefined,
 ): Promise<RegionJoin> {
   let waitsFor = '';

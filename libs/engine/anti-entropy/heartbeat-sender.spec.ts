@@ -11,7 +11,7 @@ import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { regionContext } from '@atoll/simulation/region-context.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { HeartbeatSender, renewalsInRecord } from './heartbeat-sender.js';
+import { HeartbeatSender, readHeartbeatRecord } from './heartbeat-sender.js';
 import { ownProtocol } from '../declarations/protocol-versions.js';
 
 function heartbeatOf(number: number): Heartbeat {
@@ -117,7 +117,7 @@ describe('a heartbeat', () => {
       hashing: testHashing,
     };
     const written = { origin: 'us', shard: 0, offset: '0', value: value ?? new Uint8Array(), proof };
-    expect(renewalsInRecord(written, context)).toBeGreaterThan(1);
+    expect(readHeartbeatRecord(written, context)?.renewals).toBeGreaterThan(1);
     expect(record.shards[world.shardOf('likes', 'a')]).toEqual({
       lastSeq: 0,
       stored: { 'eu~1': 1 },

@@ -194,14 +194,14 @@ function encodeHeartbeatRecord({ region, actor, process, number, renewals, shard
   return canonicalText({ ...head, renewals: renewals?.count ?? 0, shards: byShard });
 }
 
-/** How often this database had renewed its leases when it wrote a heartbeat record; 0 if it has not written it. */
-export function renewalsInRecord(
+/** Which database wrote a heartbeat record, and how often it had renewed its leases; `undefined` if this region has not signed it. */
+export function readHeartbeatRecord(
   { value, proof }: IncomingRecord,
   { identity, auth, hashing }: Pick<RegionContext, 'identity' | 'auth' | 'hashing'>,
-): number {
+): { readonly actor: string; readonly renewals: number } | undefined {
   const text = proof && auth.verify(identity.region, value, proof) ? hashing.fromUtf8(value) : undefined;
   // The region signs other texts with the same key.
-  if (text?.startsWith('{') !== true) return 0;
+  if (text?.startsWith('{') !== true) return undefined;
   const { actor, renewals = 0 } = parseJson(text) as { readonly actor: string; readonly renewals?: number };
-  return actor === identity.actor ? renewals : 0;
+  return { actor, renewals };
 }

@@ -97,7 +97,9 @@ export class Ownership {
       if (this.parts.owners.hasChanges) await this.makeChanges();
       const counted = await this.context.log.countRenewal();
       if (!counted) return this.databaseReplaced();
-      this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
+      // An unchecked database counts nothing, and its number must not pass for one that this process has seen before.
+      if (counted.isServerChecked)
+        this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
       await this.renew();
       // The state of a shard that this process owns is in its memory. That of any other shard may lack commits.
       const hasFree = await this.rebalance(counted.isServerChecked);

@@ -10,6 +10,7 @@ import { ActorChanges } from './actor-changes.js';
 import { Joining } from './joining.js';
 import { KafkaBacklog } from './kafka-backlog.js';
 import { lifecycleHandlers } from './lifecycle-handlers.js';
+import { RegionLifecycle } from './region-lifecycle.js';
 import { Removals } from './removals.js';
 import { ShardRemovals } from './shard-removals.js';
 import { Successions } from './successions.js';
@@ -58,6 +59,7 @@ export function buildLifecycle(
     },
   };
   return {
+    region: new RegionLifecycle(context, { joining }),
     joining,
     handlers: lifecycleHandlers(context, { successions, shardRemovals, peerTracker }),
     runnable,

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { sleep } from '@atoll/engine/ports/clock.js';
 import type { RegionCursorRow } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
@@ -12,6 +13,7 @@ import type { DatabaseResponse } from '../protocol/messages.js';
 import { signRenewals, signSuccession } from '../protocol/succession.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 import { DatabaseGuard } from './database-guard.js';
+import { RegionLifecycle } from './region-lifecycle.js';
 
 const identity = { region: 'eu', actor: 'eu~new', shards: 20 };
 const earlier = 'eu~earlier';
@@ -31,6 +33,12 @@ function recordOf(actor: string, signer = 'eu'): IncomingRecord {
   return { origin: 'eu', shard: 0, value, proof: proofs.create([hash])[0], offset: '2' };
 }
 
+function heartbeatOf(renewals: number, actor = identity.actor, signer = 'eu'): IncomingRecord {
+  const value = testHashing.utf8(JSON.stringify({ actor, renewals }));
+  return { origin: 'eu', shard: 0, value, proof: testAuth(signer).sign(value), offset: '9' };
+}
+
+const owner = { shard: 0, owner: '', address: '', ownerEpoch: 0, leaseRemainingMillis: 0 };
 const newDatabase: Partial<DatabaseState> = { isConfirmed: false };
 const restartedServer: Partial<DatabaseState> = { isServerChecked: false, renewals: 100 };
 
@@ -39,14 +47,16 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
   const world = {
     isServing: false,
     wasReplaced: false,
-    areEventsLost: false,
+    areEventsLost: false as boolean | 'unproven',
     comparisons: 0,
     isKafkaDown: false,
     stored: 0,
+    removed: firstActors.removed,
     records: [] as IncomingRecord[],
     heartbeat: undefined as IncomingRecord | undefined,
     renewalsInMemory: 0,
     startMillis: 0,
+    pausedMillis: 0,
     answers,
     state: {
       actor: identity.actor,
@@ -59,12 +69,22 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     } as DatabaseState,
   };
   const change = (next: Partial<DatabaseState>): void => void (world.state = { ...world.state, ...next });
+  const inKafka = <T>(value: T): Promise<T> =>
+    world.isKafkaDown ? Promise.reject(new TransportUnavailable('down')) : Promise.resolve(value);
   const row: RegionCursorRow = { actor: identity.actor, stored: 0, hash: '', applied: 0, causal: 0 };
+  const telemetry = new MemoryTelemetry();
+  const lifecycle = new RegionLifecycle({ identity, telemetry }, { joining: { progress: undefined } });
   const guard = new DatabaseGuard({
     identity,
-    clock,
+    lifecycle,
+    clock: {
+      wallMillis: () => clock.wallMillis(),
+      monotonicMillis: () => clock.monotonicMillis() + world.pausedMillis,
+      after: (millis, action) => clock.after(millis, action),
+    },
     ...signing(),
-    telemetry: new MemoryTelemetry(),
+    random: { fraction: () => 0 },
+    telemetry,
     regions: Object.keys(answers),
     database: {
       read: async () => world.state,
@@ -73,7 +93,11 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
       recordLoss: async (loss) => change({ loss }),
       replaceActor: async () => true,
     },
-    log: { cursors: async () => new Map([[0, [{ ...row, stored: world.stored }]]]) },
+    log: {
+      cursors: async () => new Map([[0, [{ ...row, stored: world.stored }]]]),
+      owners: async () => [{ ...owner, actors: { ...firstActors, removed: world.removed } }],
+      processes: async () => [],
+    },
     requests: {
       one: async (region: string) => {
         const answer = world.answers[region];
@@ -88,19 +112,26 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
         } as never;
       },
     },
-    lastOwnRecords: () =>
-      world.isKafkaDown ? Promise.reject(new TransportUnavailable('down')) : Promise.resolve(world.records),
-    lastControlRecord: async () => world.heartbeat,
+    transport: {
+      lastOwnRecords: () => inKafka(world.records),
+      lastControlRecord: () => inKafka(world.heartbeat),
+    },
     renewals: () => world.renewalsInMemory,
     start: async () => {
       if (world.startMillis > 0) await sleep(clock, world.startMillis);
       world.isServing = true;
+      lifecycle.note({ kind: 'components-started' });
     },
     stop: async () => void (world.isServing = false),
-    lostCommits: { isSameEvent: async () => ((world.comparisons += 1), !world.areEventsLost) },
+    lostCommits: {
+      isSameEvent: async () => (
+        (world.comparisons += 1),
+        world.areEventsLost === 'unproven' ? undefined : !world.areEventsLost
+      ),
+    },
     restart: () => (world.wasReplaced = true),
   });
-  return { guard, clock, world };
+  return { guard, lifecycle, clock, world };
 }
 
 const stopped = (why: string) =>
@@ -118,62 +149,67 @@ it('serves at once with the database that it had before', async () => {
 
 it('stops when another region has accepted a later database of this region, which only this region can state', async () => {
   const later = { actor: 'eu~later', replaces: [identity.actor] };
-  const { guard, clock, world } = guarded({ us: { succession: signSuccession(later, signing('us')) } });
+  const { guard, lifecycle, clock, world } = guarded({
+    us: { succession: signSuccession(later, signing('us')) },
+  });
   await guard.start();
   await clock.advance(20_000);
   expect(world.isServing).toBe(true);
   world.answers['us'] = { succession: signSuccession(later, signing()) };
   await clock.advance(20_000);
   expect(world.isServing).toBe(false);
-  expect(guard.reason).toEqual(stopped('joined with another database'));
+  expect(lifecycle.refusal).toEqual(stopped('joined with another database'));
 });
 
 it('stops when the other regions continue without it, which none of them can state alone', async () => {
   const removed: Answer = { removed: [['eu', [identity.actor]]] };
-  const { guard, clock, world } = guarded({ us: removed, ap: nothing });
+  const { guard, lifecycle, clock, world } = guarded({ us: removed, ap: nothing });
   await guard.start();
   await clock.advance(20_000);
   expect(world.isServing).toBe(true);
   world.answers['ap'] = removed;
   await clock.advance(20_000);
-  expect(guard.reason).toEqual(stopped('it was removed'));
+  expect(lifecycle.refusal).toEqual(stopped('it was removed'));
 });
 
 it('stays stopped after a restart, until the region has another actor', async () => {
-  const { guard, clock, world } = guarded({ us: nothing }, { loss: 'it was restored' });
+  const { guard, lifecycle, clock, world } = guarded({ us: nothing }, { loss: 'it was restored' });
   await guard.start();
   await clock.advance(20_000);
   expect(world).toMatchObject({ isServing: false, wasReplaced: false });
-  expect(guard.reason).toEqual(stopped('atoll region join eu'));
+  expect(lifecycle.refusal).toEqual(stopped('atoll region join eu'));
   world.state = { ...world.state, actor: 'eu~later' };
   await clock.advance(1_000);
   expect(world.wasReplaced).toBe(true);
 });
 
 it('new: serves as soon as all other regions have no events of an earlier database', async () => {
-  const { guard, clock, world } = guarded({ us: nothing, ap: stores(identity.actor) }, newDatabase);
-  expect(guard.reason).toMatchObject({ code: 'unavailable' });
+  const { guard, lifecycle, clock, world } = guarded(
+    { us: nothing, ap: stores(identity.actor) },
+    newDatabase,
+  );
+  expect(lifecycle.refusal).toMatchObject({ code: 'unavailable' });
   await guard.start();
   await clock.advance(1_000);
   expect(world).toMatchObject({ isServing: true, state: { isConfirmed: true } });
-  expect(guard.reason).toBeUndefined();
+  expect(lifecycle.refusal).toBeUndefined();
 });
 
 it('new: does not serve when another region has events of an earlier database (INV-8)', async () => {
-  const { guard, clock, world } = guarded({ us: nothing, ap: stores(earlier) }, newDatabase);
+  const { guard, lifecycle, clock, world } = guarded({ us: nothing, ap: stores(earlier) }, newDatabase);
   await guard.start();
   await clock.advance(60_000);
   expect(world).toMatchObject({ isServing: false, state: { isConfirmed: false } });
-  expect(guard.reason).toEqual(stopped(earlier));
+  expect(lifecycle.refusal).toEqual(stopped(earlier));
 });
 
 it('new: does not serve when its own Kafka topic has events of an earlier database (INV-8)', async () => {
-  const { guard, clock, world } = guarded({ us: nothing }, newDatabase);
+  const { guard, lifecycle, clock, world } = guarded({ us: nothing }, newDatabase);
   world.records = [recordOf(identity.actor), recordOf(earlier)];
   await guard.start();
   await clock.advance(60_000);
   expect(world.isServing).toBe(false);
-  expect(guard.reason).toEqual(stopped('its Kafka topic'));
+  expect(lifecycle.refusal).toEqual(stopped('its Kafka topic'));
 });
 
 it('new: ignores records in its topic that were signed with other keys', async () => {
@@ -185,7 +221,7 @@ it('new: ignores records in its topic that were signed with other keys', async (
 });
 
 it('new: serves after 10 s while a region is silent, and stops when that region names earlier events', async () => {
-  const { guard, clock, world } = guarded({ us: nothing, ap: 'silent' }, newDatabase);
+  const { guard, lifecycle, clock, world } = guarded({ us: nothing, ap: 'silent' }, newDatabase);
   await guard.start();
   await clock.advance(9_000);
   expect(world.isServing).toBe(false);
@@ -194,7 +230,7 @@ it('new: serves after 10 s while a region is silent, and stops when that region 
   world.answers['ap'] = stores(earlier);
   await clock.advance(1_000);
   expect(world.isServing).toBe(false);
-  expect(guard.reason).toMatchObject({ code: 'database_replaced' });
+  expect(lifecycle.refusal).toMatchObject({ code: 'database_replaced' });
 });
 
 it('new: does not serve before its own Kafka cluster has responded', async () => {
@@ -217,28 +253,31 @@ it('after a start of the database server: serves when no region knows a later st
 });
 
 it('after a start of the database server: stops when another region knows a later state', async () => {
-  const { guard, clock, world } = guarded({ us: remembers(100), ap: remembers(101) }, restartedServer);
+  const { guard, lifecycle, clock, world } = guarded(
+    { us: remembers(100), ap: remembers(101) },
+    restartedServer,
+  );
   await guard.start();
   await clock.advance(60_000);
   expect(world).toMatchObject({ isServing: false, state: { loss: expect.stringContaining('later state') } });
-  expect(guard.reason).toEqual(stopped('atoll region join eu'));
+  expect(lifecycle.refusal).toEqual(stopped('atoll region join eu'));
 });
 
 it('after a start of the database server: stops when its Kafka topic has a later event', async () => {
-  const { guard, clock, world } = guarded({ us: 'silent' }, restartedServer);
+  const { guard, lifecycle, clock, world } = guarded({ us: 'silent' }, restartedServer);
   world.stored = 2;
   world.records = [recordOf(identity.actor)];
   await guard.start();
   await clock.advance(60_000);
-  expect(guard.reason).toEqual(stopped('eu~new:0:3'));
+  expect(lifecycle.refusal).toEqual(stopped('eu~new:0:3'));
 });
 
 it('after a start of the database server: stops when another region has a later event', async () => {
-  const { guard, clock, world } = guarded({ us: stores(identity.actor) }, restartedServer);
+  const { guard, lifecycle, clock, world } = guarded({ us: stores(identity.actor) }, restartedServer);
   world.areEventsLost = true;
   await guard.start();
   await clock.advance(60_000);
-  expect(guard.reason).toEqual(stopped('eu~new:19:7'));
+  expect(lifecycle.refusal).toEqual(stopped('eu~new:19:7'));
 });
 
 it('after a start of the database server: compares each shard once, whatever another region lists', async () => {
@@ -255,11 +294,11 @@ it('after a start of the database server: compares each shard once, whatever ano
 });
 
 it('after a start of the database server: stops when another process has noticed a loss', async () => {
-  const { guard, clock, world } = guarded({ us: nothing }, restartedServer);
+  const { guard, lifecycle, clock, world } = guarded({ us: nothing }, restartedServer);
   await guard.start();
   world.state = { ...world.state, loss: 'it was restored' };
   await clock.advance(1_000);
-  expect(guard.reason).toEqual(stopped('it was restored'));
+  expect(lifecycle.refusal).toEqual(stopped('it was restored'));
 });
 
 it('without other regions, does not wait for its Kafka after a start of the database server', async () => {
@@ -270,49 +309,118 @@ it('without other regions, does not wait for its Kafka after a start of the data
   expect(world.isServing).toBe(true);
 });
 
-it('after a start of the database server: silent regions delay it by 2 s, if anything has responded', async () => {
-  const { guard, clock, world } = guarded({ us: 'silent' }, restartedServer);
-  world.isKafkaDown = true;
+describe('after a start of the database server, while one region responds and one is silent', () => {
+  const answers = (): Record<string, Answer> => ({ ap: nothing, us: 'silent' });
+  const waiting = { code: 'unavailable', members: { state: 'checking', waitsFor: ['us'] } };
+
+  it('waits while its Kafka is down, and serves when that has a recent heartbeat', async () => {
+    const { guard, lifecycle, clock, world } = guarded(answers(), restartedServer);
+    world.isKafkaDown = true;
+    world.heartbeat = heartbeatOf(99);
+    await guard.start();
+    await clock.advance(60_000);
+    expect(lifecycle.refusal).toMatchObject(waiting);
+    expect(lifecycle.refusal?.message).toContain('atoll region join eu --apply');
+    world.isKafkaDown = false;
+    await clock.advance(1_000);
+    expect(lifecycle.refusal).toBeUndefined();
+  });
+
+  it.each([
+    ['no heartbeat', undefined],
+    ['an old heartbeat', heartbeatOf(50)],
+    ['a heartbeat of another database', heartbeatOf(100, 'eu~later')],
+    ['a heartbeat with another signature', heartbeatOf(100, identity.actor, 'us')],
+  ])('waits if its Kafka has %s, and serves when the silent region responds', async (_name, heartbeat) => {
+    const { guard, lifecycle, clock, world } = guarded(answers(), restartedServer);
+    world.heartbeat = heartbeat;
+    await guard.start();
+    await clock.advance(60_000);
+    expect(lifecycle.refusal).toMatchObject(waiting);
+    world.answers['us'] = nothing;
+    await clock.advance(1_000);
+    expect(lifecycle.refusal).toBeUndefined();
+  });
+
+  it.each([
+    { renewals: 100, pausedMillis: 0, state: 'serving' },
+    { renewals: 50, pausedMillis: 0, state: 'checking' },
+    { renewals: 100, pausedMillis: 10_000, state: 'checking' },
+  ])('relies on its own memory only if that is recent, and it was not paused: %o', async (given) => {
+    const { guard, lifecycle, clock, world } = guarded(answers());
+    world.isKafkaDown = true;
+    world.renewalsInMemory = given.renewals;
+    await guard.start();
+    await clock.advance(1_000);
+    world.pausedMillis = given.pausedMillis;
+    world.state = { ...world.state, ...restartedServer };
+    lifecycle.note({ kind: 'server-started', ownsAllShards: true });
+    await clock.advance(60_000);
+    expect(lifecycle.state.name).toBe(given.state);
+  });
+
+  it.each([
+    { isRemovedHere: true, isRemovedThere: true, state: 'serving' },
+    { isRemovedHere: true, isRemovedThere: false, state: 'checking' },
+    { isRemovedHere: false, isRemovedThere: true, state: 'checking' },
+  ])('does without the silent region only if both have removed it: %o', async (given) => {
+    const { guard, lifecycle, clock, world } = guarded(answers(), restartedServer);
+    if (given.isRemovedHere) world.removed = new Map([['us', { actors: ['us~1'], isComplete: true }]]);
+    if (given.isRemovedThere) world.answers['ap'] = { removed: [['us', ['us~1']]] };
+    await guard.start();
+    await clock.advance(10_000);
+    expect(lifecycle.state.name).toBe(given.state);
+  });
+});
+
+it('after a start of the database server: a region that names a later event without a proof is no evidence', async () => {
+  const { guard, lifecycle, clock, world } = guarded({ us: stores(identity.actor) }, restartedServer);
+  world.areEventsLost = 'unproven';
+  await guard.start();
+  await clock.advance(10_000);
+  expect(lifecycle.standing).toMatchObject({ state: 'checking', waitsFor: ['us'] });
+});
+
+it('new: waits for a silent region if its Kafka has a heartbeat of an earlier database', async () => {
+  const { guard, lifecycle, clock, world } = guarded({ us: 'silent' }, newDatabase);
+  world.heartbeat = heartbeatOf(7, earlier);
   await guard.start();
   await clock.advance(60_000);
-  expect(world.isServing).toBe(false);
-  world.isKafkaDown = false;
-  await clock.advance(1_000);
-  expect(world.isServing).toBe(true);
+  expect(lifecycle.standing).toMatchObject({ state: 'checking', waitsFor: ['us'] });
 });
 
 it('checks a database server that was started meanwhile, without an interruption', async () => {
-  const { guard, clock, world } = guarded({ us: remembers(101) });
+  const { guard, lifecycle, clock, world } = guarded({ us: remembers(101) });
   await guard.start();
   world.state = { ...world.state, ...restartedServer, renewals: 101 };
-  guard.serverRestarted(false);
+  lifecycle.note({ kind: 'server-started', ownsAllShards: true });
   await clock.advance(1_000);
   expect(world).toMatchObject({ isServing: true, state: { isServerChecked: true } });
   world.state = { ...world.state, ...restartedServer };
-  guard.serverRestarted(false);
+  lifecycle.note({ kind: 'server-started', ownsAllShards: true });
   await clock.advance(1_000);
   expect(world.isServing).toBe(false);
 });
 
 it('does not begin to serve when it learns of a loss while its components start', async () => {
-  const { guard, clock, world } = guarded({ us: nothing }, restartedServer);
+  const { guard, lifecycle, clock, world } = guarded({ us: nothing }, restartedServer);
   world.startMillis = 1_000;
   await guard.start();
   await clock.advance(500);
   void guard.refuse('it lacks an event');
   await clock.advance(2_000);
   expect(world.isServing).toBe(false);
-  expect(guard.reason).toEqual(stopped('it lacks an event'));
+  expect(lifecycle.refusal).toEqual(stopped('it lacks an event'));
 });
 
 it('after a start of the database server: stops when this process knows a later state', async () => {
-  const { guard, clock, world } = guarded({});
+  const { guard, lifecycle, clock, world } = guarded({});
   await guard.start();
   world.renewalsInMemory = 101;
   world.state = { ...world.state, ...restartedServer };
-  guard.serverRestarted(false);
+  lifecycle.note({ kind: 'server-started', ownsAllShards: true });
   await clock.advance(1_000);
-  expect(guard.reason).toEqual(stopped('later state'));
+  expect(lifecycle.refusal).toEqual(stopped('later state'));
 });
 
 it.each([
@@ -322,28 +430,27 @@ it.each([
   { actor: earlier, renewals: 101, signer: 'eu', isServing: true },
 ])('after a start of the database server: compares the last heartbeat in its Kafka, %o', async (given) => {
   const { guard, clock, world } = guarded({ us: nothing }, restartedServer);
-  const value = testHashing.utf8(JSON.stringify({ actor: given.actor, renewals: given.renewals }));
-  world.heartbeat = { origin: 'eu', shard: 0, value, proof: testAuth(given.signer).sign(value), offset: '9' };
+  world.heartbeat = heartbeatOf(given.renewals, given.actor, given.signer);
   await guard.start();
   await clock.advance(3_000);
   expect(world.isServing).toBe(given.isServing);
 });
 
 it('asks again when the database server is started a second time during the check', async () => {
-  const { guard, clock, world } = guarded({ us: remembers(100), ap: 'silent' }, restartedServer);
+  const { guard, lifecycle, clock, world } = guarded({ us: remembers(100), ap: 'silent' }, restartedServer);
   await guard.start();
   await clock.advance(1_000);
   world.state = { ...world.state, serverStart: 'later' };
   world.answers['us'] = remembers(101);
   await clock.advance(5_000);
-  expect(guard.reason).toEqual(stopped('later state'));
+  expect(lifecycle.refusal).toEqual(stopped('later state'));
 });
 
 it('new: does not serve when another region has removed an earlier database without events', async () => {
-  const { guard, clock } = guarded({ us: { removed: [['eu', [earlier]]] } }, newDatabase);
+  const { guard, lifecycle, clock } = guarded({ us: { removed: [['eu', [earlier]]] } }, newDatabase);
   await guard.start();
   await clock.advance(1_000);
-  expect(guard.reason).toEqual(stopped(earlier));
+  expect(lifecycle.refusal).toEqual(stopped(earlier));
 });
 
 describe('while a configured region was never started', () => {
@@ -356,20 +463,20 @@ describe('while a configured region was never started', () => {
   }
 
   it('notices a restored volume', async () => {
-    const { guard, clock, world } = await served();
+    const { guard, lifecycle, clock, world } = await served();
     world.answers['us'] = remembers(101);
     world.state = { ...world.state, ...restartedServer, serverStart: 'later' };
-    guard.serverRestarted(true);
+    lifecycle.note({ kind: 'server-started', ownsAllShards: false });
     await clock.advance(3_000);
-    expect(guard.reason).toEqual(stopped('later state'));
+    expect(lifecycle.refusal).toEqual(stopped('later state'));
   });
 
   it('notices that its database was replaced', async () => {
-    const { guard, clock, world } = await served();
+    const { guard, lifecycle, clock, world } = await served();
     const later = { actor: 'eu~later', replaces: [identity.actor] };
     world.answers['us'] = { succession: signSuccession(later, signing()) };
     await clock.advance(6_000);
-    expect(guard.reason).toEqual(stopped('joined with another database'));
+    expect(lifecycle.refusal).toEqual(stopped('joined with another database'));
   });
 
   it('serves at once after a restart of the process, and is confirmed when that region responds', async () => {
@@ -384,11 +491,11 @@ describe('while a configured region was never started', () => {
 
 it('stops when the only remaining region has removed it, but not because another one is silent for a moment', async () => {
   const removed = ['eu', 'ap'].map((region) => [region, [`${region}~new`]] as const);
-  const { guard, clock, world } = guarded({ us: { removed }, ap: nothing });
+  const { guard, lifecycle, clock, world } = guarded({ us: { removed }, ap: nothing });
   await guard.start();
   world.answers['ap'] = 'silent';
   await clock.advance(30_000);
   expect(world.isServing).toBe(true);
   await clock.advance(60_000);
-  expect(guard.reason).toEqual(stopped('it was removed'));
+  expect(lifecycle.refusal).toEqual(stopped('it was removed'));
 });

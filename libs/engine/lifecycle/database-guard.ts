@@ -2,65 +2,60 @@ import { formatDot, regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
-import { renewalsInRecord } from '../anti-entropy/heartbeat-sender.js';
-import type { LostCommits } from './lost-commits.js';
+import {
+  epochsToSkip,
+  overdueCheck,
+  type Check,
+  type Findings,
+  type LastHeartbeat,
+  type RegionFact,
+} from '@atoll/core/lifecycle/region-state.js';
+import { readHeartbeatRecord } from '../anti-entropy/heartbeat-sender.js';
 import { sleep, type Clock } from '../ports/clock.js';
 import type { EventLog, RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { Hashing, RecordAuth } from '../ports/record-auth.js';
+import type { Hashing, Random, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
 import type { Telemetry } from '../ports/telemetry.js';
-import { TransportUnavailable, type IncomingRecord } from '../ports/transport.js';
+import { TransportUnavailable, type Transport } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isSignedRenewals, isSignedSuccession, namedActors } from '../protocol/succession.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
-import { Signal } from '../runtime/signal.js';
+import { Interval } from '../runtime/interval.js';
+import type { LostCommits } from './lost-commits.js';
+import type { RegionLifecycle } from './region-lifecycle.js';
 
 export interface DatabaseGuardParts {
   readonly identity: RegionIdentity;
+  readonly lifecycle: RegionLifecycle;
   readonly database: RegionDatabase;
-  readonly log: Pick<EventLog, 'cursors'>;
+  readonly log: Pick<EventLog, 'cursors' | 'owners' | 'processes'>;
   readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
   /** All other regions. */
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
-  /** The last record of each partition of this region's own topic in its own cluster. @throws TransportUnavailable */
-  readonly lastOwnRecords: () => Promise<readonly IncomingRecord[]>;
-  /** The last record of the control topic in that cluster. @throws TransportUnavailable */
-  readonly lastControlRecord: () => Promise<IncomingRecord | undefined>;
-  /** The most renewals of this database that this process has seen. */
+  readonly transport: Pick<Transport, 'lastOwnRecords' | 'lastControlRecord'>;
+  /** The last renewal of this process; 0 before its first one. */
   readonly renewals: () => number;
   readonly auth: RecordAuth;
   readonly hashing: Hashing;
+  readonly random: Pick<Random, 'fraction'>;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
-  /** Starts to replicate and to serve. */
+  /** Starts to replicate, and reports `components-started`. */
   readonly start: () => Promise<void>;
-  /** Ends both. */
   readonly stop: () => Promise<void>;
   /** Starts the process again: the region uses another actor now, or its components could not start. */
   readonly restart: () => void;
 }
 
-/** The check of a database that is new, or whose server was started, perhaps with earlier data. */
-interface Check {
-  /** The start of the server that is checked. */
-  readonly serverStart: string;
-  /** The database has never served, and may have replaced the real one. */
-  readonly isFirst: boolean;
-  readonly beganMillis: number;
-  readonly silent: Set<string>;
-  isKafkaRead: boolean;
-  /** The most renewals of this database that another region or Kafka remembers. */
-  renewals: number;
-}
+/** What the witnesses have said in one round. */
+type Answers = Pick<Findings, 'responses' | 'isTopicRead' | 'heartbeat'>;
 
-/** How long regions that do not respond delay the first start of a region. */
-const firstStartMillisMax = 10_000;
-/** How long they delay a region whose database server was started. */
-const restartMillisMax = 2_000;
+const noAnswers: Answers = { responses: new Map(), isTopicRead: false, heartbeat: undefined };
+
 const roundMillis = 250;
 /** Pause between two questions whether this database was replaced. */
 const watchMillis = 5_000;
@@ -69,24 +64,19 @@ const requestMillisMax = 2_000;
 const goneMillis = 60_000;
 /** A region that has joined with another database learns it before this one serves, if another region responds in this time. */
 const firstQuestionMillisMax = 1_000;
-
-const starting = (): OperatingError =>
-  new OperatingError(
-    'unavailable',
-    'This region starts when it is certain that its database lacks nothing. It asks the other regions and its Kafka cluster.',
-  );
+const tickMillis = 500;
+/** The length of a lease: other processes take over the shards of one that is paused for longer. */
+const pausedMillis = 3_000;
 
 /**
  * Keeps a region from serving with a database that lacks commits (PROTOCOL §9, INV-8): one that is empty although the region had
- * data, or that was restored, copied, or promoted from a standby that lags behind.
+ * data, or that was restored, copied, or promoted from a standby that lags behind. Such a region would use the numbers of its lost
+ * events again, forget its votes, and answer as if its data had never existed.
  *
- * Such a region would use the numbers of its lost events again, forget its votes, and answer as if its data had never existed. So
- * it stops until an operator confirms with `atoll region join` that the old database is gone (`JoinCommand`).
+ * `libs/core/lifecycle/region-state.ts` has the states and decides. This class asks the witnesses, and starts and stops the process.
+ * `JoinCommand` lets a stopped region continue.
  */
 export class DatabaseGuard {
-  private refusal: OperatingError | undefined = starting();
-  private isCheckDue = false;
-  private check: Check | undefined;
   /** While the database is not confirmed: the regions that have not said yet whether they know an earlier one. */
   private unheard: Set<string> | undefined;
   private askedAllMillis = -Infinity;
@@ -95,100 +85,171 @@ export class DatabaseGuard {
     string,
     { readonly atMillis: number; readonly removed: DatabaseResponse['removed'] }
   >();
-  private isServing = false;
+  private readonly ticks: Interval;
+  private tickedMillis = Infinity;
+  /** The last renewal of this process before its last pause. */
+  private renewalsBeforePause = 0;
+  private hasComponents = false;
+  private stopping: Promise<void> | undefined;
   private isStopping = false;
-  private readonly wake = new Signal();
   private running: Promise<void> | undefined;
 
-  constructor(private readonly parts: DatabaseGuardParts) {}
-
-  /** Why the region does not serve; `undefined` if it may. */
-  get reason(): OperatingError | undefined {
-    return this.refusal;
+  constructor(private readonly parts: DatabaseGuardParts) {
+    this.ticks = new Interval(parts.clock, tickMillis, () => this.tick());
   }
 
   /** Resolves before the region serves, if that is not certain yet. @throws LogUnavailable */
   async start(): Promise<void> {
     const state = await this.parts.database.read();
     if (!state.isConfirmed) this.unheard = new Set(this.parts.regions);
-    if (state.loss !== undefined) await this.refuse(state.loss);
-    else if (state.isServerChecked && !hasNeverServed(state)) {
-      await Promise.race([this.askAll(), sleep(this.parts.clock, firstQuestionMillisMax)]);
-      await this.startServing();
-    } else this.serverRestarted(true);
+    if (state.loss !== undefined) this.noteLoss(state.loss);
+    else if (state.isServerChecked && hasServed(state)) {
+      await Promise.race([
+        ignoreStorageErrors(() => this.askAll()),
+        sleep(this.parts.clock, firstQuestionMillisMax),
+      ]);
+      await this.step({ kind: 'confirmed' });
+    } else await this.step({ kind: 'server-started', ownsAllShards: false });
+    this.ticks.start();
     this.running = this.run();
   }
 
   async stop(): Promise<void> {
     this.isStopping = true;
-    this.wake.notify();
-    await this.running;
-    await this.stopServing();
+    this.parts.lifecycle.needsGuard.notify();
+    await Promise.all([this.running, this.ticks.stop()]);
+    await this.stopComponents();
   }
 
-  /**
-   * The database server was started while this process was running.
-   *
-   * @param isUncertain the process does not know the state of all shards, so nothing is served until the check has ended
-   */
-  serverRestarted(isUncertain: boolean): void {
-    if (isUncertain) this.refusal ??= starting();
-    if (this.isCheckDue) return;
-    this.isCheckDue = true;
-    this.wake.notify();
-  }
-
-  /** The database cannot be used any more: it lacks commits, or was replaced. */
+  /** Stops the region, also in its other processes. Resolves when this one has stopped. */
   async refuse(loss: string): Promise<void> {
-    if (this.isRefused) return;
-    const { identity, telemetry, database } = this.parts;
-    const { region } = identity;
-    this.refusal = new OperatingError(
-      'database_replaced',
-      `Region '${region}' has stopped: ${loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If the earlier database is ` +
-        `lost, switch its server off, and run: atoll region join ${region}`,
-    );
-    telemetry.gauge('writes_failing', 1);
-    telemetry.log('error', this.refusal.message, { actor: identity.actor });
-    // The other processes learn it from the database, also if this one takes long to stop.
-    await Promise.all([this.stopServing(), ignoreStorageErrors(() => database.recordLoss(loss))]);
-  }
-
-  private get isRefused(): boolean {
-    return this.refusal?.code === 'database_replaced';
+    this.noteLoss(loss);
+    await Promise.all([this.stopComponents(), ignoreStorageErrors(() => this.stayStopped())]);
   }
 
   private async run(): Promise<void> {
-    const { clock, database, identity } = this.parts;
+    const { clock, lifecycle } = this.parts;
     while (!this.isStopping) {
-      const isWaiting = this.isCheckDue || this.refusal !== undefined || this.unheard !== undefined;
-      await this.wake.wait(clock, isWaiting ? roundMillis : watchMillis);
-      if (this.isStopping) return;
-      await ignoreStorageErrors(async () => {
-        if (!this.isRefused) await (this.isCheckDue ? this.continueCheck() : this.watch());
-        else if ((await database.read()).actor !== identity.actor) this.parts.restart();
-      });
+      const { name, check } = lifecycle.state;
+      const isWaiting = name === 'stopped' || check !== undefined || this.unheard !== undefined;
+      await lifecycle.needsGuard.wait(clock, isWaiting ? roundMillis : watchMillis);
+      if (!this.isStopping) await ignoreStorageErrors(() => this.round());
     }
   }
 
-  /** Asks whether the database was replaced or removed. Confirms it when all regions have responded once. */
+  private async round(): Promise<void> {
+    const { lifecycle } = this.parts;
+    if (lifecycle.state.check === 'due') await this.report(noAnswers);
+    const { name, check } = lifecycle.state;
+    if (name === 'stopped') await this.stayStopped();
+    else if (typeof check === 'object') await this.report(await this.askWitnesses(check));
+    else if (!check) await this.watch();
+  }
+
+  /** Passes a fact to the state of the region, and does what follows. */
+  private async step(fact: RegionFact): Promise<void> {
+    const { lifecycle, random, telemetry } = this.parts;
+    const action = lifecycle.note(fact);
+    if (action?.kind === 'start') return this.startComponents();
+    if (action?.kind !== 'confirm') return;
+    const { serverStart, evidence } = action;
+    await this.confirm(serverStart, evidence === 'kafka' ? epochsToSkip(random.fraction()) : 0);
+    telemetry.log('info', 'the database lacks no commits', { evidence });
+    await this.step({ kind: 'confirmed' });
+  }
+
+  private noteLoss(loss: string): void {
+    this.parts.lifecycle.note({ kind: 'loss-found', loss });
+    void this.stopComponents();
+  }
+
+  /** Stores the loss for the other processes, and waits for `atoll region join`. */
+  private async stayStopped(): Promise<void> {
+    const { database, identity, lifecycle, restart } = this.parts;
+    void this.stopComponents();
+    const { actor, loss } = await database.read();
+    const { state } = lifecycle;
+    if (actor !== identity.actor) restart();
+    else if (loss === undefined && state.name === 'stopped') await database.recordLoss(state.loss);
+  }
+
+  private async askWitnesses(check: Check): Promise<Answers> {
+    const responses = new Map<string, number>();
+    const ask = async (region: string): Promise<void> => {
+      const response = await this.ask(region);
+      if (response && (await this.hasNoLaterEvent(region, response)))
+        responses.set(region, this.renewalsIn(response));
+    };
+    // A new database needs the heartbeat only while regions are silent.
+    const needsHeartbeat = check.heartbeat === undefined && (!check.isFirst || check.isOverdue);
+    const [isTopicRead, heartbeat] = await Promise.all([
+      check.isTopicRead || unlessKafkaIsDown(() => this.compareTopic()),
+      needsHeartbeat ? unlessKafkaIsDown(() => this.readHeartbeat()) : undefined,
+      Promise.all(check.silent.map(ask)),
+    ]);
+    this.refuseIfRemoved();
+    return { responses, isTopicRead: isTopicRead === true, heartbeat };
+  }
+
+  /** Reads the database after the answers, which can only name renewals that it has had. */
+  private async report(answers: Answers): Promise<void> {
+    const { clock, database, lifecycle, log, telemetry } = this.parts;
+    this.tick();
+    const renewals = this.parts.renewals();
+    const process = { renewals, wasPaused: renewals === this.renewalsBeforePause };
+    const regions = await this.remainingRegions();
+    const ages = (await log.processes()).map(({ ageMillis }) => ageMillis);
+    const processes = ages.filter((age) => age - Math.min(...ages) < pausedMillis).length;
+    const state = await database.read();
+    // Another process of this region has noticed it.
+    if (state.loss !== undefined) return this.noteLoss(state.loss);
+    const wasOverdue = overdueCheck(lifecycle.state) !== undefined;
+    const found = { ...state, hasServed: hasServed(state), processes };
+    const findings = { ...answers, nowMillis: clock.monotonicMillis(), regions, process, database: found };
+    await this.step({ kind: 'asked', findings });
+    const check = overdueCheck(lifecycle.state);
+    if (check && !check.isFirst && !wasOverdue) telemetry.log('error', lifecycle.refusal?.message ?? '');
+  }
+
+  /** Notices that this process was paused. */
+  private tick(): void {
+    const nowMillis = this.parts.clock.monotonicMillis();
+    if (nowMillis - this.tickedMillis > pausedMillis) this.renewalsBeforePause = this.parts.renewals();
+    this.tickedMillis = nowMillis;
+  }
+
+  /**
+   * The other regions, without those that this database and all responding regions have removed. The database alone may be older
+   * than the return of a region, and the other regions may have removed one that still has events for this one.
+   */
+  private async remainingRegions(): Promise<readonly string[]> {
+    const owners = await this.parts.log.owners();
+    const responses = [...this.responded.values()];
+    const isRemoved = (region: string): boolean =>
+      responses.length > 0 &&
+      responses.every(({ removed }) => removed.some(([one]) => one === region)) &&
+      owners.every(({ actors }) => actors.removed.get(region)?.isComplete === true);
+    return this.parts.regions.filter((region) => !isRemoved(region));
+  }
+
+  /** Asks whether the database was replaced, removed or restored. Confirms it when all regions have responded once. */
   private async watch(): Promise<void> {
-    const { clock, database } = this.parts;
+    const { clock, database, lifecycle } = this.parts;
     if (!this.unheard || clock.monotonicMillis() - this.askedAllMillis >= watchMillis) await this.askAll();
     else await Promise.all([...this.unheard].map((region) => this.ask(region)));
-    if (this.unheard?.size !== 0 || this.isRefused) return;
+    if (this.unheard?.size !== 0 || lifecycle.state.name === 'stopped') return;
     const { isServerChecked, serverStart } = await database.read();
-    if (isServerChecked) await this.confirm(serverStart);
+    if (isServerChecked) await this.confirm(serverStart, 0);
   }
 
   private async askAll(): Promise<void> {
     this.askedAllMillis = this.parts.clock.monotonicMillis();
     await Promise.all(this.parts.regions.map((region) => this.ask(region)));
-    await this.refuseIfRemoved();
+    this.refuseIfRemoved();
   }
 
   /** One faulty region of several cannot stop this one. Regions that were removed too, and are silent, do not count. */
-  private async refuseIfRemoved(): Promise<void> {
+  private refuseIfRemoved(): void {
     const { clock, identity, regions } = this.parts;
     const removing = [...this.responded.values()].filter(({ removed }) =>
       removed.some(([, actors]) => actors.includes(identity.actor)),
@@ -197,72 +258,21 @@ export class DatabaseGuard {
       clock.monotonicMillis() - (this.responded.get(region)?.atMillis ?? -Infinity) > goneMillis &&
       removing.every(({ removed }) => removed.some(([one]) => one === region));
     if (removing.length > regions.filter((region) => !isGone(region)).length / 2)
-      await this.refuse('it was removed, and the other regions continue without its database');
+      this.noteLoss('it was removed, and the other regions continue without its database');
   }
 
-  private async continueCheck(): Promise<void> {
-    const { clock, database, regions } = this.parts;
-    const check = (this.check ??= this.newCheck(await database.read()));
-    check.isKafkaRead ||= await this.readKafka(check);
-    await Promise.all([...check.silent].map((region) => this.ask(region, check)));
-    await this.refuseIfRemoved();
-    if (this.isRefused) return;
-    const renewals = Math.max(check.renewals, this.parts.renewals());
-    // Read after the responses, which can only name renewals that this database has had.
-    const state = await database.read();
-    // Another process of this region has noticed it.
-    if (state.loss !== undefined) return this.refuse(state.loss);
-    if (renewals > state.renewals)
-      return this.refuse('a later state of its database is known, so that was restored, or is a copy');
-    if (state.serverStart !== check.serverStart) return void (this.check = this.newCheck(state));
-    const isComplete = check.isKafkaRead && check.silent.size === 0;
-    const waitedMillis = clock.monotonicMillis() - check.beganMillis;
-    const hasResponse = check.isKafkaRead || check.silent.size < regions.length || regions.length === 0;
-    const isEnough = check.isFirst
-      ? check.isKafkaRead && waitedMillis >= firstStartMillisMax
-      : hasResponse && waitedMillis >= restartMillisMax;
-    if (!isComplete && !isEnough) return;
-    await this.confirm(check.serverStart);
-    this.check = undefined;
-    this.isCheckDue = false;
-    await this.startServing();
-  }
-
-  private newCheck(state: DatabaseState): Check {
-    const { clock, regions } = this.parts;
-    return {
-      serverStart: state.serverStart,
-      isFirst: hasNeverServed(state),
-      beganMillis: clock.monotonicMillis(),
-      silent: new Set(regions),
-      isKafkaRead: false,
-      renewals: 0,
-    };
-  }
-
-  private async confirm(serverStart: string): Promise<void> {
+  private async confirm(serverStart: string, skippedEpochs: number): Promise<void> {
     const isConfirmed = (this.unheard?.size ?? 0) === 0;
-    await this.parts.database.confirm(serverStart, isConfirmed);
+    await this.parts.database.confirm(serverStart, isConfirmed, skippedEpochs);
     if (isConfirmed) this.unheard = undefined;
   }
 
-  /** Compares the database with the last records that this region wrote to its Kafka. @returns whether the cluster has responded */
-  private async readKafka(check: Check): Promise<boolean> {
-    const { identity, hashing, lastControlRecord, lastOwnRecords, log } = this.parts;
+  /** Compares the database with the last events that this region wrote to its Kafka. @throws TransportUnavailable */
+  private async compareTopic(): Promise<true> {
+    const { identity, hashing, transport, log } = this.parts;
     const { region, actor } = identity;
     const proofs = new OriginProofs({ ...this.parts, region });
-    let records: readonly IncomingRecord[];
-    let heartbeat: IncomingRecord | undefined;
-    try {
-      [records, heartbeat] = await Promise.all([
-        lastOwnRecords(),
-        check.isFirst ? undefined : lastControlRecord(),
-      ]);
-    } catch (error) {
-      if (error instanceof TransportUnavailable) return false;
-      throw error;
-    }
-    if (heartbeat) check.renewals = Math.max(check.renewals, renewalsInRecord(heartbeat, this.parts));
+    const records = await transport.lastOwnRecords();
     const cursors = await log.cursors();
     for (const { value, proof } of records) {
       const bytes = unpackEvents(value)?.at(-1);
@@ -273,88 +283,110 @@ export class DatabaseGuard {
       if (!event) continue;
       const { dot, shard } = event;
       const stored = cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0;
-      if (this.unheard) await this.refuseIfEarlier(dot.actor, 'its Kafka topic');
+      if (this.unheard) this.refuseIfEarlier(dot.actor, 'its Kafka topic');
       if (dot.actor === actor && dot.seq > stored)
-        await this.refuse(`its database lacks ${formatDot(dot, shard)}, which its Kafka topic has`);
+        this.noteLoss(`its database lacks ${formatDot(dot, shard)}, which its Kafka topic has`);
     }
     return true;
   }
 
-  /** Asks a region what it knows about the databases of this one. */
-  private async ask(region: string, check?: Check): Promise<void> {
-    const { clock, identity, requests } = this.parts;
-    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
-    try {
-      const response = await requests.one(region, { kind: 'database' }, expected);
-      const { streams, renewals, succession, removed } = response;
-      if (succession?.replaces.includes(identity.actor) && isSignedSuccession(succession, this.parts))
-        return await this.refuse('it has joined with another database in the meantime');
-      this.responded.set(region, { atMillis: clock.monotonicMillis(), removed });
-      // Only the first response of each region counts, so none can stop this one later without a signature.
-      if (this.unheard?.has(region) === true) {
-        for (const actor of namedActors(response, this.parts))
-          await this.refuseIfEarlier(actor, `region '${region}'`);
-        this.unheard?.delete(region);
-      }
-      if (!check) return;
-      if (renewals?.actor === identity.actor && isSignedRenewals(renewals, this.parts))
-        check.renewals = Math.max(check.renewals, renewals.count);
-      await this.compare(region, streams);
-      check.silent.delete(region);
-    } catch (error) {
-      // A region with an earlier release refuses the question.
-      if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
-    }
+  /** @throws TransportUnavailable */
+  private async readHeartbeat(): Promise<LastHeartbeat> {
+    const record = await this.parts.transport.lastControlRecord();
+    const heartbeat = record && readHeartbeatRecord(record, this.parts);
+    if (!heartbeat) return 'none';
+    return heartbeat.actor === this.parts.identity.actor ? heartbeat.renewals : 'of-another-database';
   }
 
-  /** A region may have forgotten the renewals, and still have events that this database lacks. */
-  private async compare(region: string, streams: DatabaseResponse['streams']): Promise<void> {
+  /** Asks a region what it knows about the databases of this one. @returns `undefined` if it does not respond */
+  private async ask(region: string): Promise<DatabaseResponse | undefined> {
+    const { clock, identity, requests } = this.parts;
+    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
+    const response = await unlessSilent(() => requests.one(region, { kind: 'database' }, expected));
+    if (!response) return undefined;
+    const { succession, removed } = response;
+    if (succession?.replaces.includes(identity.actor) && isSignedSuccession(succession, this.parts))
+      this.noteLoss('it has joined with another database in the meantime');
+    this.responded.set(region, { atMillis: clock.monotonicMillis(), removed });
+    // Only the first response of each region counts, so none can stop this one later without a signature.
+    if (this.unheard?.delete(region) === true)
+      for (const actor of namedActors(response, this.parts))
+        this.refuseIfEarlier(actor, `region '${region}'`);
+    return response;
+  }
+
+  /** How many renewals of this database a region remembers; 0 if it cannot prove them. */
+  private renewalsIn({ renewals }: DatabaseResponse): number {
+    const isProven = renewals?.actor === this.parts.identity.actor && isSignedRenewals(renewals, this.parts);
+    return isProven ? renewals.count : 0;
+  }
+
+  /**
+   * A region may have forgotten the renewals, and still have events that this database lacks.
+   *
+   * @returns false also if the region names such an event and cannot prove it. That stops nothing, and is no evidence
+   */
+  private async hasNoLaterEvent(region: string, { streams }: DatabaseResponse): Promise<boolean> {
     const { identity, log, lostCommits } = this.parts;
     const cursors = await log.cursors();
     // Each comparison is a request, and the region waits for all of them: one per shard, whatever the response lists.
     const own = streams.filter(({ shard, actor }) => actor === identity.actor && shard < identity.shards);
+    let isProven = true;
     for (const { shard, actor, seq } of new Map(own.map((stream) => [stream.shard, stream])).values()) {
-      const stored = cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0;
-      if (seq <= stored) continue;
-      if ((await lostCommits.isSameEvent(region, shard, seq)) === false)
-        return this.refuse(
-          `its database lacks ${formatDot({ actor, seq }, shard)}, which region '${region}' has`,
-        );
+      if (seq <= (cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0)) continue;
+      const isSame = await unlessSilent(() => lostCommits.isSameEvent(region, shard, seq));
+      isProven &&= isSame === true;
+      if (isSame !== false) continue;
+      this.noteLoss(`its database lacks ${formatDot({ actor, seq }, shard)}, which region '${region}' has`);
+      break;
     }
+    return isProven;
   }
 
-  private async refuseIfEarlier(actor: Actor, where: string): Promise<void> {
+  private refuseIfEarlier(actor: Actor, where: string): void {
     const { identity } = this.parts;
-    if (regionOf(actor) !== identity.region || actor === identity.actor) return;
-    await this.refuse(`its database is new, but ${where} knows an earlier one (${actor})`);
+    if (regionOf(actor) === identity.region && actor !== identity.actor)
+      this.noteLoss(`its database is new, but ${where} knows an earlier one (${actor})`);
   }
 
-  private async startServing(): Promise<void> {
-    if (!this.isServing && !this.isRefused) {
-      try {
-        await this.parts.start();
-      } catch (error) {
-        // The components cannot be started twice.
-        if (isStorageError(error)) return this.parts.restart();
-        throw error;
-      }
-      this.isServing = true;
+  private async startComponents(): Promise<void> {
+    try {
+      await this.parts.start();
+      this.hasComponents = true;
+    } catch (error) {
+      if (!isStorageError(error)) throw error;
+      // The components cannot be started twice.
+      this.parts.restart();
     }
-    // A loss may have become known while the components started.
-    if (this.isRefused) await this.stopServing();
-    else this.refusal = undefined;
   }
 
-  private async stopServing(): Promise<void> {
-    if (!this.isServing) return;
-    this.isServing = false;
-    await this.parts.stop();
+  private async stopComponents(): Promise<void> {
+    if (this.hasComponents) await (this.stopping ??= this.parts.stop());
   }
 }
 
 /** Only a database that has passed its first check renews leases. */
-function hasNeverServed({ isConfirmed, renewals }: DatabaseState): boolean {
-  return !isConfirmed && renewals === 0;
+function hasServed({ isConfirmed, renewals }: DatabaseState): boolean {
+  return isConfirmed || renewals > 0;
+}
+
+async function unlessKafkaIsDown<T>(read: () => Promise<T>): Promise<T | undefined> {
+  try {
+    return await read();
+  } catch (error) {
+    if (error instanceof TransportUnavailable) return undefined;
+    throw error;
+  }
+}
+
+async function unlessSilent<T>(ask: () => Promise<T>): Promise<T | undefined> {
+  try {
+    return await ask();
+  } catch (error) {
+    // A region with an earlier release refuses the question.
+    if (error instanceof PeerUnavailable || error instanceof OperatingError) return undefined;
+    throw error;
+  }
 }
 
 /** What failed is tried again in the next round. */

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { OperatingError } from '@atoll/core/errors.js';
+import { initialRegionState, whyNotServing, type RegionState } from '@atoll/core/lifecycle/region-state.js';
 import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { PeerUnavailable } from '../ports/peers.js';
@@ -10,7 +10,7 @@ import { JoinCommand } from './join-command.js';
 
 const identity = { region: 'eu', actor: 'eu~2', shards: 1 };
 const signing = (region = 'eu') => ({ auth: testAuth(region), hashing: testHashing });
-const stopped = new OperatingError('database_replaced', 'it was restored');
+const stopped: RegionState = { name: 'stopped', loss: 'it was restored' };
 
 type Answer = Partial<DatabaseResponse> | 'silent';
 
@@ -19,7 +19,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
   const clock = new ManualClock();
   const world = {
     answers,
-    reason: stopped as OperatingError | undefined,
+    region: stopped as RegionState,
     replaces: undefined as readonly string[] | undefined,
     state: {
       actor: identity.actor,
@@ -40,6 +40,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
     regions: Object.keys(answers),
     database: {
       read: async () => world.state,
+      confirm: async () => undefined,
       replaceActor: async (replaces) => ((world.replaces = replaces), true),
     },
     log: { cursors: async () => new Map([[0, rows]]) },
@@ -51,13 +52,16 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
       },
     },
     lostCommits: { isSameEvent: async () => true },
-    guard: {
-      get reason() {
-        return world.reason;
+    random: { fraction: () => 0 },
+    lifecycle: {
+      get state() {
+        return world.region;
       },
-      refuse: async () => void (world.reason = stopped),
+      get refusal() {
+        return whyNotServing(identity.region, world.region, undefined);
+      },
     },
-    joining: () => undefined,
+    guard: { refuse: async () => void (world.region = stopped) },
     restart: () => undefined,
   });
   /** Runs the command with `--apply`. `meanwhile` happens once in each of the next ten seconds. */
@@ -75,7 +79,7 @@ const stream = (actor: string, seq: number, more = {}) => ({ shard: 0, actor, se
 
 it('changes nothing in a region that needs no new actor', async () => {
   const { world, apply } = commanded({ us: {} });
-  world.reason = undefined;
+  world.region = { name: 'serving' };
   world.state = { ...world.state, loss: undefined };
   expect(await apply()).toMatchObject({ state: 'joined', isApplied: false });
   expect(world.replaces).toBeUndefined();
@@ -83,15 +87,15 @@ it('changes nothing in a region that needs no new actor', async () => {
 
 it('waits until a region with an empty database has found its earlier one', async () => {
   const { world, apply } = commanded({ us: { streams: [stream('eu~1', 3)] } });
-  world.reason = new OperatingError('unavailable', 'it starts');
+  world.region = initialRegionState;
   world.state = { ...world.state, isConfirmed: false, loss: undefined };
-  expect(await apply(() => (world.reason = stopped))).toMatchObject({ isApplied: true, missing: 3 });
+  expect(await apply(() => (world.region = stopped))).toMatchObject({ isApplied: true, missing: 3 });
 });
 
 it('waits until this process has stopped, if another one has noticed the loss', async () => {
   const { world, apply } = commanded({ us: {} });
-  world.reason = undefined;
-  expect(await apply(() => (world.reason = stopped))).toMatchObject({ isApplied: true });
+  world.region = { name: 'serving' };
+  expect(await apply(() => (world.region = stopped))).toMatchObject({ isApplied: true });
 });
 
 it('replaces every database that a region has accepted or removed, also those without events', async () => {

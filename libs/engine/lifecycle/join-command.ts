@@ -1,23 +1,25 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import { epochsToSkip, overdueCheck, type RegionState } from '@atoll/core/lifecycle/region-state.js';
 import type { LostCommits } from './lost-commits.js';
 import { sleep, type Clock } from '../ports/clock.js';
 import type { EventLog, RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { Hashing, RecordAuth } from '../ports/record-auth.js';
+import type { Hashing, Random, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
-import type { JoinReport } from '../ports/service.js';
+import type { JoinReport, JoinStatement } from '../ports/service.js';
 import { topicOf } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { namedActors } from '../protocol/succession.js';
 import { streamKey } from '../runtime/stream-key.js';
 import type { DatabaseGuard } from './database-guard.js';
+import type { RegionLifecycle } from './region-lifecycle.js';
 
 export interface JoinCommandParts {
   readonly identity: RegionIdentity;
-  readonly database: Pick<RegionDatabase, 'read' | 'replaceActor'>;
+  readonly database: Pick<RegionDatabase, 'read' | 'confirm' | 'replaceActor'>;
   readonly log: Pick<EventLog, 'cursors'>;
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
@@ -25,9 +27,9 @@ export interface JoinCommandParts {
   readonly auth: RecordAuth;
   readonly hashing: Hashing;
   readonly clock: Clock;
-  readonly guard: Pick<DatabaseGuard, 'reason' | 'refuse'>;
-  /** Why the region does not serve although its database may be used: it is joining. */
-  readonly joining: () => OperatingError | undefined;
+  readonly random: Pick<Random, 'fraction'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'state' | 'refusal'>;
+  readonly guard: Pick<DatabaseGuard, 'refuse'>;
   /** The region uses another actor now, so the process has to start again. */
   readonly restart: () => void;
 }
@@ -55,6 +57,9 @@ const pauseMillis = 250;
  * Lets a region continue with a database that lacks commits, or is new (`atoll region join`). An operator, or the program that
  * promoted a standby, states by it that the earlier database is gone: Atoll cannot know whether its server is switched off.
  *
+ * It also ends the wait of a region that has no evidence about its database: with a new actor, which is always safe, or with the
+ * operator's statement that the database was not restored.
+ *
  * It also takes back a removal that has not reached all regions: they end the removal when they accept the new actor (ADR 0024).
  */
 export class JoinCommand {
@@ -67,7 +72,8 @@ export class JoinCommand {
    * @throws OperatingError unavailable while that is not certain; precondition_failed if the earlier database may be in use;
    *   database_replaced if this database has other events than the other regions under the same numbers
    */
-  async run(apply: boolean): Promise<JoinReport> {
+  async run(apply: boolean, { notRestored }: JoinStatement = {}): Promise<JoinReport> {
+    if (notRestored === true) return this.continueUnrestored(apply);
     try {
       return await this.attempt(apply);
     } catch (error) {
@@ -77,17 +83,38 @@ export class JoinCommand {
     }
   }
 
+  /** @throws OperatingError precondition_failed if the region knows better */
+  private async continueUnrestored(apply: boolean): Promise<JoinReport> {
+    const { database, lifecycle, random } = this.parts;
+    await this.readWhenChecked();
+    const { state, refusal } = lifecycle;
+    if (!refusal || !needsOperator(state)) return this.nothingToDo(false);
+    const check = overdueCheck(state);
+    if (!check || check.isFirst)
+      throw new OperatingError(
+        'precondition_failed',
+        `the database is new, or lacks commits, so the region cannot continue under its actor. ${refusal.message}`,
+      );
+    if (apply) await database.confirm(check.serverStart, false, epochsToSkip(random.fraction()));
+    const report = { isApplied: apply, reason: refusal.message, missing: 0, onlyHere: 0 };
+    return { state: apply ? 'joined' : 'stopped', ...report };
+  }
+
+  private nothingToDo(hasNewActor: boolean): JoinReport {
+    const reason = this.parts.lifecycle.refusal?.message ?? null;
+    const state = hasNewActor || reason !== null ? 'joining' : 'joined';
+    return { state, isApplied: false, reason, missing: 0, onlyHere: 0 };
+  }
+
   private async attempt(apply: boolean): Promise<JoinReport> {
-    const { database, guard, identity, joining, restart } = this.parts;
+    const { database, identity, lifecycle, restart } = this.parts;
     const state = await this.readWhenChecked();
-    if (state.actor !== identity.actor) restart();
-    const refusal = guard.reason ?? joining();
-    if (refusal?.code !== 'database_replaced' || state.actor !== identity.actor) {
-      const isJoining = refusal !== undefined || state.actor !== identity.actor;
-      const removers = state.actor === identity.actor ? await this.findRemovers(isJoining) : [];
-      if (removers.length > 0) return this.takeBackRemoval(removers, apply);
-      const reason = refusal?.message ?? null;
-      return { state: isJoining ? 'joining' : 'joined', isApplied: false, reason, missing: 0, onlyHere: 0 };
+    const hasNewActor = state.actor !== identity.actor;
+    if (hasNewActor) restart();
+    const { refusal } = lifecycle;
+    if (hasNewActor || !refusal || !needsOperator(lifecycle.state)) {
+      const removers = hasNewActor ? [] : await this.findRemovers(refusal !== undefined);
+      return removers.length > 0 ? this.takeBackRemoval(removers, apply) : this.nothingToDo(hasNewActor);
     }
     const responses = await this.askAll();
     const { missing, onlyHere } = await this.compare(responses);
@@ -121,13 +148,13 @@ export class JoinCommand {
 
   /** With a new database, or after a start of its server, the region needs a moment to notice what is missing. */
   private async readWhenChecked(): Promise<DatabaseState> {
-    const { clock, database, guard, identity } = this.parts;
+    const { clock, database, identity, lifecycle } = this.parts;
     const untilMillis = clock.monotonicMillis() + checkMillisMax;
     for (;;) {
       const state = await database.read();
-      const isUsable = state.isServerChecked && state.loss === undefined && guard.reason === undefined;
-      if (isUsable || guard.reason?.code === 'database_replaced' || state.actor !== identity.actor)
-        return state;
+      const isUsable =
+        state.isServerChecked && state.loss === undefined && lifecycle.state.name !== 'checking';
+      if (isUsable || needsOperator(lifecycle.state) || state.actor !== identity.actor) return state;
       if (clock.monotonicMillis() > untilMillis)
         throw new OperatingError('unavailable', 'it is not certain yet whether the database lacks anything');
       await sleep(clock, pauseMillis);
@@ -250,6 +277,12 @@ export class JoinCommand {
         'another process uses this database: check ATOLL_POSTGRES_URL',
       );
   }
+}
+
+/** Whether the region has stopped, or waits for evidence. A new database first reads its Kafka, which may have events for it. */
+function needsOperator(state: RegionState): boolean {
+  const check = overdueCheck(state);
+  return state.name === 'stopped' || (check !== undefined && (!check.isFirst || check.isTopicRead));
 }
 
 const startEmpty =

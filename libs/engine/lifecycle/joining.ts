@@ -1,7 +1,6 @@
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { covers, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { isAbove } from '@atoll/core/consensus/epoch.js';
-import { OperatingError } from '@atoll/core/errors.js';
 import {
   awaitedRegions,
   joinSteps,
@@ -10,9 +9,8 @@ import {
   serves,
   type JoinAction,
   type JoinFact,
-  type JoinStage,
-  type JoinStep,
 } from '@atoll/core/lifecycle/join-state.js';
+import type { JoinProgress } from '@atoll/core/lifecycle/region-state.js';
 import { removedByAll } from '@atoll/core/lifecycle/removals.js';
 import { storedLostEvents, type Succession } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ShardReport } from '@atoll/core/lifecycle/shard-report.js';
@@ -47,14 +45,6 @@ export interface JoiningParts {
   readonly onJoined: () => void;
 }
 
-/** Where the shards of this process wait: the earliest step of any of them. */
-export interface JoinWait {
-  readonly stage: JoinStage;
-  readonly step: JoinStep;
-  /** The regions for which the shards at this step wait, sorted. Empty if they wait for this region itself. */
-  readonly regions: readonly string[];
-}
-
 /** One pass through the steps. */
 interface Round {
   /** What the requests of the round claim. */
@@ -75,19 +65,6 @@ const roundMillisMax = 5_000;
 
 const postponed: JoinFact = { kind: 'postponed' };
 const noSubjects = (): readonly never[] => [];
-
-/** What each step waits for. The awaited regions follow after a colon. */
-const waitsUntil: Readonly<Record<JoinStep, string>> = {
-  accept: 'it is accepted by',
-  'read-kafka': 'it has read its Kafka cluster',
-  fetch: 'it has fetched the events of other regions',
-  'end-streams': 'it has saved where its earlier databases end',
-  promise: 'it has promised the epoch of the other regions',
-  report: 'the end of its earlier databases is stored by',
-  membership: 'it knows which regions may lead',
-  apply: 'it has applied the events of the other regions',
-  save: 'it has saved that it has joined',
-};
 
 /**
  * Lets a new database take part (PROTOCOL §9). `libs/core/lifecycle/join-state.ts` has the states and decides; this class does the
@@ -119,22 +96,19 @@ export class Joining {
     await Promise.all(this.running.values());
   }
 
-  /** Why the region does not serve yet; `undefined` once all of its shards have joined. */
-  get refusal(): OperatingError | undefined {
+  /** How far the shards of this process are; `undefined` once all shards of the region have joined. */
+  get progress(): JoinProgress | undefined {
     if (this.running.size === 0 && this.parts.owners.areAllJoined) return undefined;
-    return new OperatingError('unavailable', this.describe());
-  }
-
-  /** `undefined` if no shard of this process joins. Shards of other processes may still do. */
-  get wait(): JoinWait | undefined {
     const order = ({ joinState }: ShardState): number => joinSteps.indexOf(joinState.step);
     const shards = [...this.running.keys()].toSorted((a, b) => order(a) - order(b));
-    if (!shards[0]) return undefined;
-    const { stage, step } = shards[0].joinState;
+    const step = shards[0]?.joinState.step;
     const regions = shards
       .filter(({ joinState }) => joinState.step === step)
       .flatMap((state) => awaitedRegions(state.joinState, this.context.peers.regions, storedVector(state)));
-    return { stage, step, regions: [...new Set(regions)].sort() };
+    const [lostEvent] = shards.flatMap((state) =>
+      storedLostEvents(state).map((dot) => formatDot(dot, state.shard)),
+    );
+    return { step, waitsFor: [...new Set(regions)].sort(), missing: this.missing, lostEvent };
   }
 
   /** Number of events that the other regions have and this process lacks, in its own shards. */
@@ -146,19 +120,6 @@ export class Joining {
         missing += Math.max(0, seq - seqOf(settled, actor));
     }
     return missing;
-  }
-
-  private describe(): string {
-    const [lost] = [...this.running.keys()].flatMap((state) =>
-      storedLostEvents(state).map((dot) => formatDot(dot, state.shard)),
-    );
-    if (lost !== undefined)
-      return `This region cannot join: its database has ${lost}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
-    const { missing, wait } = this;
-    const joins = `This region joins the others with a new database${missing > 0 ? `: it lacks ${missing} events` : ''}.`;
-    if (!wait) return joins;
-    const regions = wait.regions.length > 0 ? `: ${wait.regions.join()}` : '';
-    return `${joins} At the step '${wait.step}', it waits until ${waitsUntil[wait.step]}${regions}.`;
   }
 
   private isCurrent(state: ShardState): boolean {

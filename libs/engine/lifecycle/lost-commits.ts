@@ -1,4 +1,3 @@
-import { OperatingError } from '@atoll/core/errors.js';
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { PeerUnavailable } from '../ports/peers.js';
@@ -9,7 +8,8 @@ import type { ShardState } from '../shard/shard-state.js';
 
 export interface LostCommitsParts {
   readonly proofs: Pick<OriginProofs, 'isProven'>;
-  readonly onLoss: (loss: OperatingError) => void;
+  /** Called once, with the event that the database lacks. */
+  readonly onLoss: (loss: string) => void;
 }
 
 /** The comparison of this region's own stream with what another region stores of it. */
@@ -33,7 +33,7 @@ const pauseMillis = 5_000;
  * the signature of this region counts, so no other region can stop this one.
  */
 export class LostCommits {
-  private found: OperatingError | undefined;
+  private isFound = false;
   private readonly comparisons = new WeakMap<ShardState, Map<string, Comparison>>();
 
   constructor(
@@ -41,14 +41,9 @@ export class LostCommits {
     private readonly parts: LostCommitsParts,
   ) {}
 
-  /** Which event the database lacks; `undefined` if it is complete, as far as known. */
-  get loss(): OperatingError | undefined {
-    return this.found;
-  }
-
   /** A region reports that it stores the events of this region up to `stored`. */
   reported(region: string, state: ShardState, stored: number): void {
-    if (stored === 0 || this.found) return;
+    if (stored === 0 || this.isFound) return;
     const { lastSeq } = state.fence;
     let ofShard = this.comparisons.get(state);
     if (!ofShard) this.comparisons.set(state, (ofShard = new Map()));
@@ -125,14 +120,9 @@ export class LostCommits {
   }
 
   private report(region: string, shard: number, seq: number): void {
-    if (this.found) return;
-    const { identity, telemetry } = this.context;
-    const dot = formatDot({ actor: identity.actor, seq }, shard);
-    const message =
-      `The database of region '${identity.region}' has lost events: region '${region}' has ${dot}, which this region signed and its ` +
-      `database lacks. Probably its volume was restored from a snapshot. The region stops, because it would use the numbers of these events again.`;
-    this.found = new OperatingError('database_replaced', message);
-    telemetry.log('error', message, { dot });
-    this.parts.onLoss(this.found);
+    if (this.isFound) return;
+    this.isFound = true;
+    const dot = formatDot({ actor: this.context.identity.actor, seq }, shard);
+    this.parts.onLoss(`its database lacks ${dot}, which region '${region}' has`);
   }
 }

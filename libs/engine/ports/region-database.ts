@@ -24,8 +24,9 @@ export interface RegionDatabase {
    * The database lacks no commits, and its server was started at `serverStart`.
    *
    * @param isConfirmed it also replaces no earlier database
+   * @param skippedEpochs added to the counter of the promised epoch of each shard that has one, unless this start was confirmed before
    */
-  confirm(serverStart: string, isConfirmed: boolean): Promise<void>;
+  confirm(serverStart: string, isConfirmed: boolean, skippedEpochs: number): Promise<void>;
   /** The region does not continue with this database. It keeps the first reason. */
   recordLoss(reason: string): Promise<void>;
   /**

@@ -9,6 +9,7 @@ import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
+import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import type { FormerMember, MemberChange, Membership } from '@atoll/core/consensus/membership.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
@@ -267,10 +268,16 @@ export interface StoppedStream {
   readonly reason: 'fork' | 'refused' | 'unreadable';
 }
 
+/** What an operator states with `atoll region join`. */
+export interface JoinStatement {
+  /** The database has all commits that it ever had. A region that waits for evidence of that continues under its actor. */
+  readonly notRestored?: boolean | undefined;
+}
+
 /** What a region lacks that has to join with its database (PROTOCOL §9). */
 export interface JoinReport {
   /**
-   * `stopped`: it waits for an operator. `removed`: it runs, but another region has removed it. `joining`: it fetches what it lacks,
+   * `stopped`: it waits for an operator, or for evidence. `removed`: it runs, but another region has removed it. `joining`: it fetches what it lacks,
    * or is about to. `joined`: it needs nothing.
    */
   readonly state: 'stopped' | 'removed' | 'joining' | 'joined';
@@ -418,7 +425,9 @@ export interface RegionService {
   start(): Promise<void>;
   /** Finishes commits in progress, releases the shards and stops all loops. */
   stop(): Promise<void>;
-  /** Why the process cannot serve clients: the database stores nothing, the clock is wrong, or a shard has no owner. */
+  /** The state of the region in this process, and what it waits for. */
+  standing(): RegionStanding;
+  /** Why the process cannot serve clients: the region is in another state than `serving`, the database stores nothing, the clock is wrong, or a shard has no owner. */
   whyNotReady(): Promise<OperatingError | undefined>;
 
   /** Executes a command. @throws AcksIncomplete if the write is stored but not confirmed in time */

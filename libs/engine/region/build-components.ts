@@ -1,5 +1,4 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
-import type { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { buildAntiEntropy } from '../anti-entropy/build-anti-entropy.js';
 import { buildConsensus } from '../consensus/build-consensus.js';
@@ -43,7 +42,7 @@ export interface ProcessListener {
   /** The types that clients can name have grown. */
   readonly onTypesLearned: () => void;
   /** The database lacks an event that this region has signed. */
-  readonly onLoss: (loss: OperatingError) => void;
+  readonly onLoss: (loss: string) => void;
   /** The region uses another database, or its database server was started. */
   readonly onDatabaseChange: (change: DatabaseChange) => void;
 }
@@ -114,6 +113,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const followedEvents = new FeedEventCache(context.limits.feedRingBytesMax);
   const writes = buildWrites(context, {
+    lifecycle: lifecycle.region,
     owned,
     replication,
     antiEntropy,
@@ -247,7 +247,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     staleness,
     transfers: escrow.transfers,
     leaders,
-    joining: lifecycle.joining,
+    regionLifecycle: lifecycle.region,
     reader: reads.reader,
     sessions: reads.sessions,
     eventHistory: reads.eventHistory,

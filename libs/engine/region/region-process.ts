@@ -8,6 +8,7 @@ import {
 import { OperatingError } from '@atoll/core/errors.js';
 import { covers, includes, seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
@@ -23,6 +24,7 @@ import type {
   UnappliedRow,
 } from '../ports/event-log.js';
 import type { LostCommits } from '../lifecycle/lost-commits.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Admission } from '../writes/admission.js';
 import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import { SingleFlight } from '../runtime/single-flight.js';
@@ -75,7 +77,6 @@ export class RegionProcess implements RegionService {
   private readonly components: Components;
   private readonly feeds = new Set<ChangeFeed>();
   private stopping: Promise<void> | undefined;
-  private lossHandler: (loss: OperatingError) => void = () => undefined;
   private databaseHandler: (change: DatabaseChange) => void = () => undefined;
   private typesHandler: () => void = () => undefined;
   /** Health checks need no token, so any number of them may cause only one query at a time. */
@@ -90,16 +91,19 @@ export class RegionProcess implements RegionService {
       onDatabaseChange: (change) => this.databaseHandler(change),
       // A region that has lost commits may also have forgotten votes. So it takes part in nothing more.
       onLoss: (loss) => {
-        this.lossHandler(loss);
+        this.lifecycle.note({ kind: 'loss-found', loss });
         void this.stop().then(() => ports.telemetry.gauge('writes_failing', 1));
       },
     });
-    this.components.admission.notServing = () => this.refusal;
   }
 
   /** Why the process serves nothing now. */
   get refusal(): OperatingError | undefined {
-    return this.components.lostCommits.loss ?? this.components.joining.refusal;
+    return this.lifecycle.refusal;
+  }
+
+  get lifecycle(): RegionLifecycle {
+    return this.components.regionLifecycle;
   }
 
   get lostCommits(): LostCommits {
@@ -111,11 +115,6 @@ export class RegionProcess implements RegionService {
     return this.components.owners.renewals;
   }
 
-  /** Calls the handler when this process has noticed that the database lost commits. It stops then. */
-  onLoss(handler: (loss: OperatingError) => void): void {
-    this.lossHandler = handler;
-  }
-
   /** Calls the handler when the region uses another database, or its database server was started. */
   onDatabaseChange(handler: (change: DatabaseChange) => void): void {
     this.databaseHandler = handler;
@@ -123,6 +122,7 @@ export class RegionProcess implements RegionService {
 
   async start(): Promise<void> {
     for (const runnable of this.components.runnables) await runnable.start();
+    this.lifecycle.note({ kind: 'components-started' });
   }
 
   /** Stops first what creates work, and releases the shards last, so that another process takes them over at once. */
@@ -191,10 +191,9 @@ export class RegionProcess implements RegionService {
 
   /** From the database, because this process may have lost the shard without knowing it. */
   private async shardCursors(shard: number): Promise<ShardCursors> {
-    const { admission, cursors, staleness } = this.components;
+    const { cursors, staleness } = this.components;
     // The database may lack what this region had confirmed to store, and a majority of regions relies on that.
-    const reason = admission.notServing();
-    if (reason) throw reason;
+    if (this.refusal) throw this.refusal;
     const { actor } = this.ports.log.identity;
     const { shards } = await cursors.readCommitted();
     const rows = shards.get(shard);
@@ -208,6 +207,10 @@ export class RegionProcess implements RegionService {
       applied: vectorOf(rows, 'applied'),
       stalenessMillis,
     };
+  }
+
+  standing(): RegionStanding {
+    return this.lifecycle.standing;
   }
 
   async whyNotReady(): Promise<OperatingError | undefined> {

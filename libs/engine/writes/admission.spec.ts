@@ -5,6 +5,8 @@ import { regionContext } from '@atoll/simulation/region-context.js';
 import { limitsDefault } from '../ports/limits.js';
 import { Admission } from './admission.js';
 
+const lifecycle = { refusal: undefined };
+
 const limits = {
   ...limitsDefault,
   requestsMax: 2,
@@ -22,6 +24,7 @@ function createAdmission({
   return {
     telemetry,
     admission: new Admission(regionContext({ limits: { ...limits, ...changes }, telemetry }), {
+      lifecycle,
       workQueue: { hasRoom: () => hasRoom },
     }),
   };
@@ -97,7 +100,7 @@ describe('admission of requests', () => {
       hasRoom: (_client?: string, { ahead = 0 } = {}) => expected.push(Math.round(ahead / 10) * 10) > 0,
     };
     const many = { ...limits, requestsMax: 1_000, commandsMax: 1_000 };
-    const admission = new Admission(regionContext({ limits: many }), { workQueue });
+    const admission = new Admission(regionContext({ limits: many }), { workQueue, lifecycle });
     for (let at = 0; at < 1_000; at += 1) {
       const request = admission.admitRequest('write', 'shop');
       request.bodyReceived();
@@ -121,7 +124,7 @@ describe('admission of requests', () => {
     const expected: number[] = [];
     const workQueue = { hasRoom: (_client?: string, { ahead = 0 } = {}) => expected.push(ahead) > 0 };
     const many = { ...limits, requestsMax: 10, commandsMax: 10 };
-    const admission = new Admission(regionContext({ limits: many }), { workQueue });
+    const admission = new Admission(regionContext({ limits: many }), { workQueue, lifecycle });
     for (let command = 0; command < 10_000; command += 1) {
       admission.beginCommand('shop');
       admission.endCommand('shop');

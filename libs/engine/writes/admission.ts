@@ -11,6 +11,8 @@ type ExceededLimit = 'requests' | 'bytes' | 'commands';
 
 export interface AdmissionParts {
   readonly workQueue: Pick<WorkQueue, 'hasRoom'>;
+  /** While the region does not serve, only requests of operators are accepted. */
+  readonly lifecycle: { readonly refusal: OperatingError | undefined };
 }
 
 /** An accepted request, until it ends. */
@@ -61,9 +63,6 @@ export class Admission {
     };
   }
 
-  /** Why the region does not serve. Then only requests of operators are accepted. */
-  notServing: () => OperatingError | undefined = () => undefined;
-
   /**
    * Accepts a request, or refuses it before any work is done for it.
    *
@@ -71,7 +70,7 @@ export class Admission {
    * @throws OperatingError overloaded, or why the region does not serve
    */
   admitRequest(kind: RequestClass, client: string): AdmittedRequest {
-    const reason = kind === 'operate' ? undefined : this.notServing();
+    const reason = kind === 'operate' ? undefined : this.parts.lifecycle.refusal;
     if (reason) throw reason;
     const isWrite = kind === 'write';
     const { requests, bytes } = kind === 'operate' ? this.ofOperators : this.ofClients;

@@ -2,6 +2,7 @@ import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.j
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { Escrow } from '../escrow/build-escrow.js';
 import type { OwnedShards } from '../executor/build-executor.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { Reads } from '../reads/build-reads.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -20,6 +21,7 @@ export function buildWrites(
     escrow: { decider, leasedWrites, transfers },
     consensus: { strongCommands },
     reads: { sessions },
+    lifecycle,
     processRequests,
   }: {
     readonly owned: OwnedShards;
@@ -28,10 +30,11 @@ export function buildWrites(
     readonly escrow: Escrow;
     readonly consensus: Consensus;
     readonly reads: Reads;
+    readonly lifecycle: RegionLifecycle;
     readonly processRequests: ProcessRequests;
   },
 ) {
-  const admission = new Admission(context, { workQueue });
+  const admission = new Admission(context, { workQueue, lifecycle });
   const commandRouter = new CommandRouter(context, {
     workQueue,
     owners,

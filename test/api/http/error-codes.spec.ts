@@ -342,11 +342,14 @@ describe('the error codes', () => {
   });
 
   it('include database_replaced, when the region refuses to serve with an empty database', async () => {
-    const { admission } = apiServers.at('us').process;
-    const { notServing } = admission;
-    admission.notServing = () => new OperatingError('database_replaced', 'The database is empty.');
+    const { lifecycle } = apiServers.at('us').process;
+    const state = vi
+      .spyOn(lifecycle, 'state', 'get')
+      .mockReturnValue({ name: 'stopped', loss: 'it is empty' });
     const { status, body } = await send(base.us, { method: 'GET', url: '/v1/entities/cart/1' });
-    admission.notServing = notServing;
+    const ready = await send(base.us, { method: 'GET', url: '/readyz' });
+    state.mockRestore();
+    expect(ready.body).toMatchObject({ code: 'database_replaced', state: 'stopped' });
     expect([status, body.code]).toEqual([503, 'database_replaced']);
   });
 

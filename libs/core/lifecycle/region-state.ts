@@ -1,0 +1,314 @@
+/**
+ * The states of a region, as one of its processes sees them (PROTOCOL §9).
+ *
+ *                 evidence that the database        all shards have
+ *                 lacks no commits                  joined (join-state.ts)
+ *     start ──► checking ─────────────────► joining ─────────────────────► serving
+ *                 │  ▲                        │  │                           │  │
+ *                 │  └────────────────────────┴──┼───────────────────────────┘  │
+ *                 │   Postgres has started       │                              │
+ *                 ▼                              │                              │
+ *              stopped ◄─────────────────────────┴──────────────────────────────┘
+ *                 │      the database lacks commits, or was replaced or removed
+ *                 ▼
+ *     `atoll region join` gives the database a new actor, and the process starts again
+ *
+ * A database that was restored looks like one that was only restarted. So each start of Postgres begins a check. A database counts
+ * the renewals of its leases, and three witnesses remember the count: a process that kept running, the heartbeats in the region's
+ * Kafka, and the other regions. A higher count than the database has stops the region. It continues only on evidence (`evidenceOf`).
+ * Time is no evidence: without any, the region waits.
+ *
+ * A process that owns all of its shards serves during the check, because each commit compares a shard with its memory.
+ */
+
+import { OperatingError } from '../errors.js';
+import type { JoinStep } from './join-state.js';
+
+export const regionStates = ['checking', 'stopped', 'joining', 'serving'] as const;
+
+export type RegionState =
+  /** `isRunning`: the components of the process have started. `check` is absent before and after the check. */
+  | { readonly name: 'checking'; readonly isRunning: boolean; readonly check?: Check | 'due' }
+  | { readonly name: 'joining' | 'serving'; readonly check?: Check | 'due' }
+  /** `loss`: why the database cannot be used, as a clause. */
+  | { readonly name: 'stopped'; readonly loss: string; readonly check?: undefined };
+
+/** The check of one start of Postgres, or of a new database. It is `due` until the database is read. */
+export interface Check {
+  readonly serverStart: string;
+  /** The database has never served, and may have replaced the real one. */
+  readonly isFirst: boolean;
+  readonly beganMillis: number;
+  /** The regions that have not responded, and are not removed. */
+  readonly silent: readonly string[];
+  /** The last events in the region's own topic were compared with the database. */
+  readonly isTopicRead: boolean;
+  /** Absent until it is read. */
+  readonly heartbeat: LastHeartbeat | undefined;
+  /** The highest count of renewals that another region remembers. */
+  readonly renewals: number;
+  /** The witnesses have had their time to respond. */
+  readonly isOverdue: boolean;
+}
+
+/** The last heartbeat in the region's Kafka: the renewals of this database, or that it has none of this one. */
+export type LastHeartbeat = number | 'none' | 'of-another-database';
+
+/** What one round of questions has found. The database is read last, so no witness can be ahead of it without a loss. */
+export interface Findings {
+  readonly nowMillis: number;
+  /** The other regions, without those that are certainly removed. */
+  readonly regions: readonly string[];
+  /** By region that has responded in this round, and has no event that the database lacks: the renewals that it remembers. */
+  readonly responses: ReadonlyMap<string, number>;
+  readonly isTopicRead: boolean;
+  readonly heartbeat: LastHeartbeat | undefined;
+  /** The last renewal of this process; 0 for none. `wasPaused`: since then, so other processes may have continued without it. */
+  readonly process: { readonly renewals: number; readonly wasPaused: boolean };
+  readonly database: {
+    readonly serverStart: string;
+    readonly isServerChecked: boolean;
+    readonly hasServed: boolean;
+    readonly renewals: number;
+    /** How many processes were renewing leases at the end. */
+    readonly processes: number;
+  };
+}
+
+export type RegionFact =
+  /** Postgres has started, or the database is new. `ownsAllShards`: this process has no shard to take over. */
+  | { readonly kind: 'server-started'; readonly ownsAllShards: boolean }
+  | { readonly kind: 'asked'; readonly findings: Findings }
+  /** The database has stored that this start of its server is checked. */
+  | { readonly kind: 'confirmed' }
+  | { readonly kind: 'components-started' }
+  | { readonly kind: 'shards-joined' }
+  | { readonly kind: 'loss-found'; readonly loss: string };
+
+export type RegionAction =
+  /** Store that this start of the server is checked, and report `confirmed`. */
+  | { readonly kind: 'confirm'; readonly serverStart: string; readonly evidence: Evidence }
+  /** Start the components, which report `components-started`. */
+  | { readonly kind: 'start' };
+
+export interface RegionTransition {
+  readonly state: RegionState;
+  readonly action?: RegionAction;
+}
+
+/** Why the region may continue. `confirmed`: by another process of the region, or by an operator. */
+export type Evidence = 'confirmed' | 'all-regions' | 'process' | 'kafka';
+
+export const initialRegionState: RegionState = { name: 'checking', isRunning: false };
+
+/** A region that has evidence still gives silent witnesses this time to contradict it. */
+const restartGraceMillis = 2_000;
+const firstStartGraceMillis = 10_000;
+
+/**
+ * By how many renewals of each process a witness may be behind the database. A heartbeat reaches Kafka each second, and a process
+ * renews more often than usual while shards change their owner.
+ */
+const renewalsBehindMax = 30;
+
+export function nextRegionState(state: RegionState, fact: RegionFact): RegionTransition {
+  if (state.name === 'stopped') return { state };
+  switch (fact.kind) {
+    case 'server-started': {
+      const check = state.check ?? 'due';
+      return { state: fact.ownsAllShards ? { ...state, check } : checking(state, check) };
+    }
+    case 'asked':
+      return continueCheck(state, fact.findings);
+    case 'confirmed':
+      if (state.name !== 'checking') return { state: { name: state.name } };
+      if (state.isRunning) return { state: { name: 'joining' } };
+      return { state: initialRegionState, action: { kind: 'start' } };
+    case 'components-started':
+      if (state.name !== 'checking') return { state };
+      return { state: state.check ? { ...state, isRunning: true } : { name: 'joining' } };
+    case 'shards-joined':
+      return { state: state.name === 'joining' ? { ...state, name: 'serving' } : state };
+    case 'loss-found':
+      return { state: { name: 'stopped', loss: fact.loss } };
+  }
+}
+
+type Unstopped = Exclude<RegionState, { readonly name: 'stopped' }>;
+
+function checking(state: Unstopped, check: Check | 'due'): RegionState {
+  return { name: 'checking', isRunning: state.name !== 'checking' || state.isRunning, check };
+}
+
+function continueCheck(state: Unstopped, findings: Findings): RegionTransition {
+  if (!state.check) return { state };
+  const { database, process } = findings;
+  // Responses from before a further start of the server say nothing about the database after it.
+  const isCurrent = state.check !== 'due' && state.check.serverStart === database.serverStart;
+  const check = isCurrent ? withFindings(state.check, findings) : newCheck(findings);
+  if (Math.max(check.renewals, process.renewals, countOf(check.heartbeat)) > database.renewals) {
+    const loss = 'a later state of its database is known, so that was restored, or is a copy';
+    return { state: { name: 'stopped', loss } };
+  }
+  const evidence = evidenceOf(check, findings);
+  if (!evidence) return { state: check.isOverdue ? checking(state, check) : { ...state, check } };
+  const isComplete =
+    check.silent.length === 0 && check.isTopicRead && (check.isFirst || check.heartbeat !== undefined);
+  if (!isComplete && !check.isOverdue && evidence !== 'confirmed') return { state: { ...state, check } };
+  return {
+    state: { ...state, check },
+    action: { kind: 'confirm', serverStart: check.serverStart, evidence },
+  };
+}
+
+function newCheck({ database, nowMillis, regions }: Findings): Check {
+  return {
+    serverStart: database.serverStart,
+    isFirst: !database.hasServed,
+    beganMillis: nowMillis,
+    silent: regions,
+    isTopicRead: false,
+    heartbeat: undefined,
+    renewals: 0,
+    isOverdue: false,
+  };
+}
+
+function withFindings(check: Check, findings: Findings): Check {
+  const { regions, responses, nowMillis } = findings;
+  return {
+    ...check,
+    silent: check.silent.filter((region) => regions.includes(region) && !responses.has(region)),
+    isTopicRead: check.isTopicRead || findings.isTopicRead,
+    heartbeat: check.heartbeat ?? findings.heartbeat,
+    renewals: Math.max(check.renewals, ...responses.values()),
+    isOverdue: nowMillis - check.beganMillis >= (check.isFirst ? firstStartGraceMillis : restartGraceMillis),
+  };
+}
+
+/**
+ * What shows that the database lacks no commits, if no witness is ahead of it.
+ *
+ * Some of the other regions show nothing: they may have been down since before a snapshot. The same holds for a process or a Kafka
+ * cluster whose count is old, and for a cluster that has no heartbeat of this database. A witness counts only if it has seen the
+ * last renewals that the database has.
+ */
+function evidenceOf(check: Check, { database, process }: Findings): Evidence | undefined {
+  const haveAllResponded = check.silent.length === 0;
+  if (check.isFirst) {
+    // Only Kafka may have the events of an earlier database.
+    if (!check.isTopicRead) return undefined;
+    if (haveAllResponded) return 'all-regions';
+    return check.heartbeat === undefined || check.heartbeat === 'of-another-database' ? undefined : 'kafka';
+  }
+  if (database.isServerChecked) return 'confirmed';
+  if (haveAllResponded) return 'all-regions';
+  const isRecent = (renewals: number): boolean =>
+    renewals > 0 && database.renewals - renewals <= renewalsBehindMax * Math.max(1, database.processes);
+  if (!process.wasPaused && isRecent(process.renewals)) return 'process';
+  return check.isTopicRead && isRecent(countOf(check.heartbeat)) ? 'kafka' : undefined;
+}
+
+function countOf(heartbeat: LastHeartbeat | undefined): number {
+  return typeof heartbeat === 'number' ? heartbeat : 0;
+}
+
+/**
+ * How many epochs a region skips that continues while it may have forgotten votes, see `RegionDatabase.confirm`. A silent region may
+ * lead one of the next epochs. Two leaders in different epochs leave one log that counts; two in the same epoch do not. The number is
+ * random, because the forgotten time may have skipped epochs too. It is below the step that one message may advance an epoch by.
+ *
+ * @param fraction random, from 0 to 1
+ */
+export function epochsToSkip(fraction: number): number {
+  return 100 + Math.floor(fraction * 800);
+}
+
+/** The check that has found no evidence in its time. The region then waits for a witness, or for an operator. */
+export function overdueCheck(state: RegionState): Check | undefined {
+  return state.name === 'checking' && typeof state.check === 'object' && state.check.isOverdue
+    ? state.check
+    : undefined;
+}
+
+/** How far the shards of one process have joined. */
+export interface JoinProgress {
+  /** The earliest step of any of them. Absent if only shards of other processes join. */
+  readonly step: JoinStep | undefined;
+  /** The regions for which the shards at this step wait, sorted. */
+  readonly waitsFor: readonly string[];
+  /** Number of events that the other regions have and this process lacks. */
+  readonly missing: number;
+  /** An event in the database that the other regions do not take any more. It cannot join then. */
+  readonly lostEvent: string | undefined;
+}
+
+/** The state of a region, for operators and programs. */
+export interface RegionStanding {
+  readonly state: RegionState['name'];
+  /** Only while it joins. */
+  readonly step: JoinStep | null;
+  readonly waitsFor: readonly string[];
+}
+
+export function standingOf(state: RegionState, progress: JoinProgress | undefined): RegionStanding {
+  if (state.name === 'joining')
+    return { state: state.name, step: progress?.step ?? null, waitsFor: progress?.waitsFor ?? [] };
+  const waitsFor = state.name === 'checking' && typeof state.check === 'object' ? state.check.silent : [];
+  return { state: state.name, step: null, waitsFor };
+}
+
+/** Why the region does not serve, and what an operator can do; `undefined` if it serves. The error has the members of `standingOf`. */
+export function whyNotServing(
+  region: string,
+  state: RegionState,
+  progress: JoinProgress | undefined,
+): OperatingError | undefined {
+  if (state.name === 'serving') return undefined;
+  const members = { ...standingOf(state, progress) };
+  if (state.name === 'stopped') {
+    const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
+    return new OperatingError('database_replaced', detail, { members });
+  }
+  const detail = state.name === 'checking' ? describeCheck(region, state) : describeJoin(progress);
+  return new OperatingError('unavailable', detail, { members });
+}
+
+function describeCheck(region: string, state: RegionState): string {
+  const checks = `Region '${region}' is checking that its database lacks nothing.`;
+  const check = overdueCheck(state);
+  if (!check) return `${checks} It asks the other regions and its Kafka cluster.`;
+  if (check.isFirst && !check.isTopicRead)
+    return `${checks} The database is new, and its Kafka cluster does not respond. Start that cluster, or correct ATOLL_KAFKA.`;
+  const kafka =
+    check.isTopicRead && check.heartbeat !== undefined
+      ? 'has no recent heartbeat of this database'
+      : 'does not respond';
+  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions do not respond: ${check.silent.join(', ')}. It continues when they do.`;
+  const join = `atoll region join ${region}`;
+  if (check.isFirst) return `${waits} If they are lost for good, run: ${join}`;
+  return `${waits} If the database was restored, or may have been, run: ${join} --apply. If you are certain that it was not, run: ${join} --not-restored --apply`;
+}
+
+/** What each step waits for. The awaited regions follow after a colon. */
+const waitsUntil: Readonly<Record<JoinStep, string>> = {
+  accept: 'it is accepted by',
+  'read-kafka': 'it has read its Kafka cluster',
+  fetch: 'it has fetched the events of other regions',
+  'end-streams': 'it has saved where its earlier databases end',
+  promise: 'it has promised the epoch of the other regions',
+  report: 'the end of its earlier databases is stored by',
+  membership: 'it knows which regions may lead',
+  apply: 'it has applied the events of the other regions',
+  save: 'it has saved that it has joined',
+};
+
+function describeJoin(progress: JoinProgress | undefined): string {
+  const { step, waitsFor = [], missing = 0, lostEvent } = progress ?? {};
+  if (lostEvent !== undefined)
+    return `This region cannot join: its database has ${lostEvent}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
+  const joins = `This region joins the others with a new database${missing > 0 ? `: it lacks ${missing} events` : ''}.`;
+  if (!step) return joins;
+  const regions = waitsFor.length > 0 ? `: ${waitsFor.join()}` : '';
+  return `${joins} At the step '${step}', it waits until ${waitsUntil[step]}${regions}.`;
+}

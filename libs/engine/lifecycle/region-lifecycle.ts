@@ -1,0 +1,63 @@
+import type { OperatingError } from '@atoll/core/errors.js';
+import {
+  initialRegionState,
+  nextRegionState,
+  standingOf,
+  whyNotServing,
+  type JoinProgress,
+  type RegionAction,
+  type RegionFact,
+  type RegionStanding,
+  type RegionState,
+} from '@atoll/core/lifecycle/region-state.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { Signal } from '../runtime/signal.js';
+
+export interface RegionLifecycleParts {
+  /** `progress` is `undefined` when all shards of the region have joined. */
+  readonly joining: { readonly progress: JoinProgress | undefined };
+}
+
+/** Holds the state of the region in this process. `libs/core/lifecycle/region-state.ts` has the states and decides. */
+export class RegionLifecycle {
+  private current = initialRegionState;
+  /** Wakes `DatabaseGuard`: a check is due, or the region has stopped. */
+  readonly needsGuard = new Signal();
+
+  constructor(
+    private readonly context: Pick<RegionContext, 'identity' | 'telemetry'>,
+    private readonly parts: RegionLifecycleParts,
+  ) {}
+
+  get state(): RegionState {
+    // Shards also join in other processes, which send no message about it.
+    if (this.current.name === 'joining' && !this.parts.joining.progress) this.note({ kind: 'shards-joined' });
+    return this.current;
+  }
+
+  /** Why the region does not serve; `undefined` if it does. */
+  get refusal(): OperatingError | undefined {
+    const { state } = this;
+    if (state.name === 'serving') return undefined;
+    return whyNotServing(this.context.identity.region, state, this.parts.joining.progress);
+  }
+
+  get standing(): RegionStanding {
+    return standingOf(this.state, this.parts.joining.progress);
+  }
+
+  /** @returns what the caller has to do */
+  note(fact: RegionFact): RegionAction | undefined {
+    const { identity, telemetry } = this.context;
+    const before = this.current;
+    const { state, action } = nextRegionState(before, fact);
+    this.current = state;
+    const hasStopped = state.name === 'stopped' && before.name !== 'stopped';
+    if (hasStopped) {
+      telemetry.gauge('writes_failing', 1);
+      telemetry.log('error', this.refusal?.message ?? state.loss, { actor: identity.actor });
+    }
+    if (hasStopped || (state.check && !before.check)) this.needsGuard.notify();
+    return action;
+  }
+}
