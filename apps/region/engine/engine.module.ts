@@ -1,4 +1,4 @@
-import { Global, Inject, Module, type OnModuleInit } from '@nestjs/common';
+import { Global, Module } from '@nestjs/common';
 import type { GuardedPorts } from '@atoll/engine/ports/region-ports.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
@@ -42,7 +42,7 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
   providers: [
     {
       provide: ENGINE_PORTS,
-      inject: [PostgresEventLog, KafkaTransport, GrpcPeers, PeerKeys, TELEMETRY, HOST],
+      inject: [PostgresEventLog, KafkaTransport, GrpcPeers, PeerKeys, TypeViewUpdates, TELEMETRY, HOST],
       useFactory: portsOf,
     },
     { provide: ENGINE_CONFIG, inject: [SETTINGS, DECLARED_TYPES, PROCESS_ID], useFactory: engineConfigOf },
@@ -61,23 +61,14 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
   ],
   exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE],
 })
-export class EngineModule implements OnModuleInit {
-  constructor(
-    @Inject(ENGINE) private readonly engine: Region,
-    private readonly views: TypeViewUpdates,
-  ) {}
-
-  onModuleInit(): void {
-    const { process } = this.engine;
-    process.onTypesLearned(() => void this.views.typesLearned(process.types));
-  }
-}
+export class EngineModule {}
 
 function portsOf(
   log: PostgresEventLog,
   transport: KafkaTransport,
   peers: GrpcPeers,
   keys: PeerKeys,
+  views: TypeViewUpdates,
   telemetry: Telemetry,
   { restart }: ProcessHost,
 ): GuardedPorts {
@@ -94,6 +85,7 @@ function portsOf(
     clock: systemClock,
     telemetry,
     restart,
+    onTypesLearned: (types) => void views.typesLearned(types),
   };
 }
 

@@ -5,6 +5,7 @@ import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { AntiEntropy, type OwnStreamCheck } from './anti-entropy.js';
+import { antiEntropyHandlers } from './anti-entropy-handlers.js';
 import { DependencyWatch } from './dependency-watch.js';
 import { EscrowKnowledge } from './escrow-knowledge.js';
 import { HeartbeatSender } from './heartbeat-sender.js';
@@ -19,7 +20,7 @@ export function buildAntiEntropy(
   context: RegionContext,
   {
     owned: { workQueue, owners, clockGuard },
-    replication: { missing, peerTracker, receiver },
+    replication: { missing, peerTracker, proofs, receiver },
     declarations: { agreement, comparisonResults, knownTypes, protocolVersions },
     lostCommits,
     links,
@@ -67,5 +68,6 @@ export function buildAntiEntropy(
       await dependencies.stop();
     },
   };
-  return { cursors, staleness, antiEntropy, dependencies, escrowKnowledge, runnable };
+  const peerHandlers = antiEntropyHandlers(context, { antiEntropy, proofs, cursors, staleness });
+  return { cursors, staleness, antiEntropy, dependencies, escrowKnowledge, peerHandlers, runnable };
 }

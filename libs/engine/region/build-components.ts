@@ -39,8 +39,6 @@ export type Components = ReturnType<typeof buildComponents>;
 
 /** What the components report to their process. */
 export interface ProcessListener {
-  /** The types that clients can name have grown. */
-  readonly onTypesLearned: () => void;
   /** The database lacks an event that this region has signed. */
   readonly onLoss: (loss: string) => void;
   /** The region uses another database, or its database server was started. */
@@ -80,7 +78,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     onCompared: retryEventsOf,
     onLearned() {
       context.members.forEach(retryEventsOf);
-      listener.onTypesLearned();
+      ports.onTypesLearned?.(context.userTypes);
     },
   });
   const { protocolVersions } = declarations;
@@ -240,11 +238,9 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     clockGuard,
     commitHealth: owned.commitHealth,
     consumer: replication.consumer,
-    proofs,
     lostCommits,
-    antiEntropy: antiEntropy.antiEntropy,
+    antiEntropyHandlers: antiEntropy.peerHandlers,
     cursors,
-    staleness,
     transfers: escrow.transfers,
     leaders,
     regionLifecycle: lifecycle.region,

@@ -21,8 +21,8 @@ export interface Region {
 
 /** Builds a region for the service and for the simulation alike. Nothing runs before `start`. */
 export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): Region {
-  const { log, peers, restart } = ports;
-  const process = createRegionProcess(ports, config);
+  const { log, peers } = ports;
+  const process = createRegionProcess(ports, config, ports.restart);
   const { lifecycle, lostCommits } = process;
   const shared = {
     ...ports,
@@ -39,10 +39,6 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
     stop: () => process.stop(),
   });
   const joinCommand = new JoinCommand({ ...shared, guard });
-  process.onDatabaseChange((change) => {
-    if (change === 'replaced') restart();
-    else lifecycle.note({ kind: 'server-started', ownsAllShards: change === 'restarted' });
-  });
   return {
     process,
     notServing: () => lifecycle.refusal,

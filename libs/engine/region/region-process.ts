@@ -6,7 +6,7 @@ import {
   type SessionCursors,
 } from '@atoll/core/sessions/session-token.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { covers, includes, seqOf } from '@atoll/core/clocks/version-vector.js';
+import { covers, includes } from '@atoll/core/clocks/version-vector.js';
 import type { MemberChange } from '@atoll/core/consensus/membership.js';
 import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
@@ -29,11 +29,9 @@ import type { Admission } from '../writes/admission.js';
 import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import { SingleFlight } from '../runtime/single-flight.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
-import type { Heartbeat, EscrowRequest, ShardCursors } from '../ports/peers.js';
-import type { DatabaseChange } from '../executor/ownership.js';
+import type { Heartbeat, EscrowRequest } from '../ports/peers.js';
 import type { Handover } from '../consensus/elections.js';
 import { ChangeFeed, type FeedFilter } from '../feed/change-feed.js';
-import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type {
   BarrierState,
   CallOptions,
@@ -62,13 +60,6 @@ import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js'
 import { decodeLocalMessage } from '../protocol/messages.js';
 import { buildComponents, type Components } from './build-components.js';
 
-/**
- * How much farther than a request asks for this region looks for a proof. Only the last event of a fetched range has one. If
- * this region has stored only a part of a range, the next proof is up to a range later. The response stays below
- * the size limit of a message.
- */
-const distantProofFactor = 4;
-
 /** Unapplied events of a shard that are searched for quarantined ones. */
 const unappliedRowsMax = 1_000;
 
@@ -77,18 +68,20 @@ export class RegionProcess implements RegionService {
   private readonly components: Components;
   private readonly feeds = new Set<ChangeFeed>();
   private stopping: Promise<void> | undefined;
-  private databaseHandler: (change: DatabaseChange) => void = () => undefined;
-  private typesHandler: () => void = () => undefined;
   /** Health checks need no token, so any number of them may cause only one query at a time. */
   private readonly ownersQuery = new SingleFlight(() => this.ports.log.owners());
 
   constructor(
     private readonly ports: RegionPorts,
-    private readonly config: RegionProcessConfig,
+    config: RegionProcessConfig,
+    restart?: () => void,
   ) {
     this.components = buildComponents(ports, config, {
-      onTypesLearned: () => this.typesHandler(),
-      onDatabaseChange: (change) => this.databaseHandler(change),
+      onDatabaseChange: (change) => {
+        if (!restart) return;
+        if (change === 'replaced') restart();
+        else this.lifecycle.note({ kind: 'server-started', ownsAllShards: change === 'restarted' });
+      },
       // A region that has lost commits may also have forgotten votes. So it takes part in nothing more.
       onLoss: (loss) => {
         this.lifecycle.note({ kind: 'loss-found', loss });
@@ -113,11 +106,6 @@ export class RegionProcess implements RegionService {
   /** See `ShardOwners.renewals`. */
   get renewals(): number {
     return this.components.owners.renewals;
-  }
-
-  /** Calls the handler when the region uses another database, or its database server was started. */
-  onDatabaseChange(handler: (change: DatabaseChange) => void): void {
-    this.databaseHandler = handler;
   }
 
   async start(): Promise<void> {
@@ -146,31 +134,18 @@ export class RegionProcess implements RegionService {
     return this.components.context.userTypes;
   }
 
-  /** Calls the handler whenever `types` has grown. */
-  onTypesLearned(handler: () => void): void {
-    this.typesHandler = handler;
-  }
-
   /** Overload control for the requests of clients. */
   get admission(): Admission {
     return this.components.admission;
   }
 
   readonly handlers: PeerHandlers = {
-    fetch: async (range: EventRange) => {
-      const { limits } = this.config;
-      const limit = Math.min(range.limit, limits.fetchEventsMax);
-      const bytesMax = Math.min(range.bytesMax, limits.fetchBytesMax);
-      const events = await this.ports.log.rangeBytes({ ...range, limit, bytesMax });
-      const proven = this.components.proofs.withProof(range.actor, events);
-      if (proven.events.length > 0 || events.length === 0) return proven;
-      const more = { limit: limit * distantProofFactor, bytesMax: bytesMax * distantProofFactor };
-      return this.components.proofs.withProof(
-        range.actor,
-        await this.ports.log.rangeBytes({ ...range, ...more }),
-      );
+    fetch: (range: EventRange) => this.components.antiEntropyHandlers.fetch(range),
+    cursors: async (shard: number) => {
+      // The database may lack what this region had confirmed to store, and a majority of regions relies on that.
+      if (this.refusal) throw this.refusal;
+      return this.components.antiEntropyHandlers.cursors(shard);
     },
-    cursors: (shard: number) => this.shardCursors(shard),
     grantEscrow: (request: EscrowRequest) => this.components.transfers.grant(request),
     request: (region: string, payload: Uint8Array) => this.components.router.handleRequest(region, payload),
     forward: async (payload: Uint8Array) => {
@@ -186,28 +161,8 @@ export class RegionProcess implements RegionService {
           return new Uint8Array();
       }
     },
-    relayHeartbeat: (heartbeat: Heartbeat) => this.components.antiEntropy.receiveRelayed(heartbeat),
+    relayHeartbeat: (heartbeat: Heartbeat) => this.components.antiEntropyHandlers.relayHeartbeat(heartbeat),
   };
-
-  /** From the database, because this process may have lost the shard without knowing it. */
-  private async shardCursors(shard: number): Promise<ShardCursors> {
-    const { cursors, staleness } = this.components;
-    // The database may lack what this region had confirmed to store, and a majority of regions relies on that.
-    if (this.refusal) throw this.refusal;
-    const { actor } = this.ports.log.identity;
-    const { shards } = await cursors.readCommitted();
-    const rows = shards.get(shard);
-    if (!rows) throw new OperatingError('invalid_request', `there is no shard ${shard}`);
-    const stored = vectorOf(rows, 'stored');
-    const stalenessMillis = staleness.age(staleness.since(shard, 'stored'));
-    return {
-      actor,
-      lastSeq: seqOf(stored, actor),
-      stored,
-      applied: vectorOf(rows, 'applied'),
-      stalenessMillis,
-    };
-  }
 
   standing(): RegionStanding {
     return this.lifecycle.standing;
@@ -445,6 +400,11 @@ export class RegionProcess implements RegionService {
   }
 }
 
-export function createRegionProcess(ports: RegionPorts, config: RegionProcessConfig): RegionProcess {
-  return new RegionProcess(ports, config);
+/** @param restart see `GuardedPorts`. Absent: the process has no `DatabaseGuard`, and ignores that its database may be another one */
+export function createRegionProcess(
+  ports: RegionPorts,
+  config: RegionProcessConfig,
+  restart?: () => void,
+): RegionProcess {
+  return new RegionProcess(ports, config, restart);
 }

@@ -1,0 +1,55 @@
+import { seqOf } from '@atoll/core/clocks/version-vector.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { PeerHandlers } from '../ports/peer-handlers.js';
+import type { OriginProofs } from '../replication/origin-proofs.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { AntiEntropy } from './anti-entropy.js';
+import { vectorOf, type RegionCursors } from './region-cursors.js';
+import type { Staleness } from './staleness.js';
+
+export interface AntiEntropyHandlersParts {
+  readonly antiEntropy: Pick<AntiEntropy, 'receiveRelayed'>;
+  readonly proofs: Pick<OriginProofs, 'withProof'>;
+  readonly cursors: Pick<RegionCursors, 'readCommitted'>;
+  readonly staleness: Pick<Staleness, 'age' | 'since'>;
+}
+
+/**
+ * How much farther than a request asks for this region looks for a proof. Only the last event of a fetched range has one. If
+ * this region has stored only a part of a range, the next proof is up to a range later. The response stays below
+ * the size limit of a message.
+ */
+const distantProofFactor = 4;
+
+/** The calls for events and cursors. They are methods of the port `Peers`, and so are not in the table of requests. */
+export function antiEntropyHandlers(
+  { log, limits, identity: { actor } }: RegionContext,
+  { antiEntropy, proofs, cursors, staleness }: AntiEntropyHandlersParts,
+): Pick<PeerHandlers, 'fetch' | 'cursors' | 'relayHeartbeat'> {
+  return {
+    async fetch(range) {
+      const limit = Math.min(range.limit, limits.fetchEventsMax);
+      const bytesMax = Math.min(range.bytesMax, limits.fetchBytesMax);
+      const events = await log.rangeBytes({ ...range, limit, bytesMax });
+      const proven = proofs.withProof(range.actor, events);
+      if (proven.events.length > 0 || events.length === 0) return proven;
+      const more = { limit: limit * distantProofFactor, bytesMax: bytesMax * distantProofFactor };
+      return proofs.withProof(range.actor, await log.rangeBytes({ ...range, ...more }));
+    },
+    async cursors(shard) {
+      // From the database, because this process may have lost the shard without knowing it.
+      const rows = (await cursors.readCommitted()).shards.get(shard);
+      if (!rows) throw new OperatingError('invalid_request', `there is no shard ${shard}`);
+      const stored = vectorOf(rows, 'stored');
+      const stalenessMillis = staleness.age(staleness.since(shard, 'stored'));
+      return {
+        actor,
+        lastSeq: seqOf(stored, actor),
+        stored,
+        applied: vectorOf(rows, 'applied'),
+        stalenessMillis,
+      };
+    },
+    relayHeartbeat: (heartbeat) => antiEntropy.receiveRelayed(heartbeat),
+  };
+}
