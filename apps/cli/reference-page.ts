@@ -42,7 +42,7 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 | ${exitCodes.usage} | wrong arguments |
 | ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond |
 | ${exitCodes.refused} | refused: a precondition does not hold |
-| ${exitCodes.notConverged} | not complete yet: repeat the command later |
+| ${exitCodes.notConverged} | not complete yet: repeat the command later. For \`status\`: an [unfinished operation](../runbooks/unfinished-operation.md) does harm |
 
 \`handover\`, \`region\`, \`type move\` and \`escrow\` change how the regions work together. Without \`--apply\` they only show what would change.
 

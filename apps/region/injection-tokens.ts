@@ -29,6 +29,8 @@ export const ENGINE_CONFIG = Symbol('EngineConfig');
 export const ENGINE = Symbol('Engine');
 /** `PeerServiceOptions`: how calls of other processes are authenticated, and who handles them. */
 export const PEER_SERVICE = Symbol('PeerService');
+/** A function that returns the `KeyFingerprints` of the keys in use. An engine in memory has none. */
+export const KEY_FINGERPRINTS = Symbol('KeyFingerprints');
 
 // OperationsModule
 /** `RegionApi` */

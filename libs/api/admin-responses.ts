@@ -6,6 +6,63 @@ import { regionStates } from '@atoll/core/lifecycle/region-state.js';
 
 const cursors = z.record(z.string(), z.strictObject({ stored: z.number().int(), applied: z.number().int() }));
 
+const operatorSteps = z.array(
+  z.strictObject({
+    action: z.enum([
+      'start',
+      'stop',
+      'join',
+      'remove',
+      'revoke',
+      'take-out',
+      'deploy',
+      'change-members',
+      'move',
+    ]),
+    text: z.string(),
+    command: z
+      .string()
+      .nullable()
+      .meta({ description: 'null for a step that the program `atoll` cannot do' }),
+  }),
+);
+
+const unfinishedOperation = z.strictObject({
+  operation: z
+    .enum([
+      'remove-region',
+      'close-region',
+      'join-region',
+      'revoke-escrow',
+      'change-members',
+      'move-type',
+      'deploy',
+      'add-region',
+      'rotate-signing-key',
+      'rotate-peer-key',
+    ])
+    .meta({
+      description:
+        'No region reports the last three: `atoll status` finds them in `members` and `keys` of all regions',
+    }),
+  subject: z.string().meta({ description: 'The region, type or field that the operation is about' }),
+  summary: z.string(),
+  effect: z.string(),
+  harmful: z
+    .boolean()
+    .meta({ description: 'True if clients are affected, or nothing becomes stable, until it ends' }),
+  doneIn: z.array(z.string()).meta({ description: 'Regions that are known to have done their part' }),
+  pendingIn: z.array(z.string()).meta({ description: 'Regions that have not, or that do not respond' }),
+  pendingShards: z
+    .array(z.number().int())
+    .meta({ description: 'Shards of this region in which it has not ended' }),
+  forward: operatorSteps.meta({
+    description: 'The steps that finish it. Empty: the regions finish it by themselves',
+  }),
+  back: operatorSteps.meta({ description: 'The steps that undo it. Empty: there is no safe way back' }),
+});
+export type UnfinishedOperationResponse = z.output<typeof unfinishedOperation>;
+
 export const topology = z
   .strictObject({
     region: z.string(),
@@ -48,6 +105,20 @@ export const topology = z
         description:
           'Streams of other regions of which this process stores nothing more: another event with the same number is stored already (`fork`), the event cannot be stored or applied (`refused`), or nothing of it can be read (`unreadable`)',
       }),
+    operations: z.array(unfinishedOperation).meta({
+      description:
+        'Operations of several regions or shards that have begun and not ended, as far as this region can know',
+    }),
+    keys: z
+      .array(
+        z.strictObject({
+          setting: z.enum(['ATOLL_PUBLIC_KEYS', 'ATOLL_PEER_KEYS']),
+          region: z.string(),
+          accepted: z.array(z.string()),
+          used: z.string().nullable().meta({ description: 'The key that signs; null for another region' }),
+        }),
+      )
+      .meta({ description: 'Fingerprints of the keys that this process has, per setting and region' }),
   })
   .meta({ id: 'Topology' });
 export type TopologyResponse = z.output<typeof topology>;
@@ -59,7 +130,8 @@ export const links = z
       z.strictObject({
         region: z.string(),
         removed: z.boolean().meta({
-          description: 'True if an operator has removed the other region here, by the shards of this process',
+          description:
+            'True if an operator has removed the other region in a shard of this process, which then ignores its heartbeats',
         }),
         lastHeartbeatMillisAgo: z.number().nullable(),
         blockedStreams: z.number().int().meta({

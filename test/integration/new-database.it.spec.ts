@@ -1,4 +1,5 @@
-import { expect, inject, it, type TestContext } from 'vitest';
+import { expect, inject, it, vi, type TestContext } from 'vitest';
+import { buildProgram } from '@atoll/cli/program.js';
 import { newMutationId, type RequestRefused } from '@atoll/client';
 import { joinRegion, readTopology, removeRegion } from '@atoll/client/admin';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
@@ -35,7 +36,19 @@ async function startRegions(context: TestContext, stack: StackDescriptor, region
     await suite.restart(region);
     await hasStopped(region);
   };
-  return { suite, at, addView, views, health, hasStopped, loseDatabase };
+  const atoll = async (...args: string[]) => {
+    const result = { code: -1, out: '' };
+    const write = (text: string): void => void (result.out += text);
+    const program = buildProgram({
+      streams: { out: write, err: write },
+      signalExitCode: () => undefined,
+      onExit: (code) => (result.code = code),
+    });
+    const endpoints = regions.map((region) => `${region}=${suite.url(region)}`);
+    await program.parseAsync([...args, '--endpoint', ...endpoints], { from: 'user' });
+    return result;
+  };
+  return { suite, atoll, at, addView, views, health, hasStopped, loseDatabase };
 }
 
 it.concurrent(
@@ -66,10 +79,10 @@ it.concurrent(
 );
 
 it.concurrent(
-  'the other regions continue without a destroyed one, also when one of them loses its database',
+  'a half removal is taken back, and the other regions continue without a destroyed one, also when one loses its database',
   async (context) => {
     const regions = ['us', 'eu', 'ap'];
-    const { suite, at, addView, views, hasStopped, loseDatabase } = await startRegions(
+    const { suite, atoll, at, addView, views, hasStopped, loseDatabase } = await startRegions(
       context,
       inject('devStack'),
       regions,
@@ -84,7 +97,25 @@ it.concurrent(
         return removal?.state === state;
       }, patient);
 
-    for (const region of regions) await addView(region);
+    // The removal reaches only us. Then eu returns, and accepts a write.
+    for (const region of ['us', 'ap']) await addView(region);
+    await suite.shutDown('eu');
+    await hasRemoved('us', 'removing');
+    await suite.restart('eu');
+    await suite.ready('eu');
+    await addView('eu');
+    const { out } = await vi.waitFor(async () => {
+      const status = await atoll('status');
+      expect(status.code, status.out).toBe(5);
+      return status;
+    }, patient.millisMax);
+    expect(out).toContain('The removal of eu has not finished');
+    expect(out).toContain('atoll region join eu --apply');
+    expect(out).not.toContain('cut off');
+    expect(await atoll('region', 'join', 'eu', '--apply')).toMatchObject({ code: 0 });
+    await suite.ready('eu');
+    await until(async () => (await atoll('status')).code === 0, patient);
+
     for (const region of regions) await until(async () => (await views(region)) === 3, patient);
     await expect(removeRegion(at('us'), { region: 'eu', dryRun: false })).rejects.toMatchObject({
       code: 'precondition_failed',

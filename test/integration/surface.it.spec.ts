@@ -227,6 +227,9 @@ describe('HTTP and gRPC return the same', () => {
       quarantined: 0,
       stoppedStreams: [],
     });
+    expect(topology.keys).toContainEqual(
+      expect.objectContaining({ setting: 'ATOLL_PUBLIC_KEYS', region: 'us', used: expect.any(String) }),
+    );
     const { links } = await get(us, '/v1/admin/links');
     expect(links).toMatchObject([
       { region: 'eu', lastHeartbeatMillisAgo: expect.any(Number), incompatibleTypes: [] },

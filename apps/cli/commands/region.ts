@@ -167,7 +167,9 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
     if (isRunning) output.say(`${name} runs, so it was not removed: stop all of its processes first`);
     else if (flags.apply !== true) output.say(dryRunNote);
     else if (!isDone)
-      output.say('The regions wait for each other. Repeat the command to see whether they have finished.');
+      output.say(
+        'The regions wait for each other. Repeat the command to see whether they have finished. atoll status shows what is left.',
+      );
     else
       output.say(
         `Next, replace ${name}, or take it out of the settings: see the runbooks replace-region and close-region.`,

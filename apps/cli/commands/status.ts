@@ -2,14 +2,17 @@ import type { Command } from 'commander';
 import { NoResponse, RequestRefused } from '@atoll/client';
 import {
   incompatibilitiesOf,
-  isSilent,
+  isCutOff,
   readLinks,
   readMembers,
   readTopology,
+  unfinishedOperations,
+  withSettingsCompared,
   type LinkInfo,
   type RegionClient,
   type StrongMembers,
   type Topology,
+  type UnfinishedOperation,
 } from '@atoll/client/admin';
 import { exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';
@@ -35,14 +38,17 @@ export function addStatusCommand(program: Command, invocation: Invocation): void
       invocation.run(async (output) => {
         const regions = await connectRegions(flags);
         while (!output.readerGone.aborted) {
-          const answers = withContacts(await Promise.all(regions.map(statusOf)));
+          const answers = withContacts(withAllOperations(await Promise.all(regions.map(statusOf))));
           const asText = (): void => show(answers, output);
           if (flags.watch !== true) {
             output.answer(answers, asText);
             const areConnected = answers.every(
               (answer) => answer.up && !isDown(answer) && answer.cutOffFrom.length === 0,
             );
-            return areConnected ? exitCodes.ok : exitCodes.unreachable;
+            if (!areConnected) return exitCodes.unreachable;
+            return operationsOf(answers).some(({ harmful }) => harmful)
+              ? exitCodes.notConverged
+              : exitCodes.ok;
           }
           output.each(answers, asText);
           await pause(output, watchIntervalMillis);
@@ -77,13 +83,33 @@ function isDown(answer: RunningStatus | DownStatus): boolean {
   return !answer.up || answer.strong === undefined || ['checking', 'stopped'].includes(answer.topology.state);
 }
 
+function topologiesOf(answers: readonly (RunningStatus | DownStatus)[]): readonly Topology[] {
+  return answers.flatMap((answer) => (answer.up ? [answer.topology] : []));
+}
+
+function operationsOf(answers: readonly (RunningStatus | DownStatus)[]): readonly UnfinishedOperation[] {
+  return unfinishedOperations(topologiesOf(answers));
+}
+
+function withAllOperations(
+  answers: readonly (RunningStatus | DownStatus)[],
+): readonly (RunningStatus | DownStatus)[] {
+  const all = topologiesOf(answers);
+  return answers.map((answer) =>
+    answer.up ? { ...answer, topology: withSettingsCompared(answer.topology, all) } : answer,
+  );
+}
+
 function withContacts(answers: readonly (RunningStatus | DownStatus)[]): readonly RegionStatus[] {
+  const operations = operationsOf(answers);
   const down = new Set(answers.filter(isDown).map(({ region }) => region));
   const silent = new Set(
     answers.flatMap((answer) => {
       // A process without shards receives no heartbeats.
       if (!answer.up || answer.topology.owned.length === 0) return [];
-      return answer.links.filter(isSilent).map((link) => pair(link, answer));
+      return answer.links
+        .filter((link) => link.incompatibleVersion === null && isCutOff(answer.region, link, operations))
+        .map((link) => pair(link, answer));
     }),
   );
   return answers.map((answer) => {
@@ -152,6 +178,7 @@ function show(answers: readonly RegionStatus[], output: Output): void {
     for (const link of answer.up ? answer.links : [])
       for (const { text } of incompatibilitiesOf(answer.region, link)) output.say(`\n${text}`);
   }
+  for (const operation of operationsOf(answers)) showOperation(operation, output);
   const members = answers.flatMap((answer) =>
     answer.up && answer.strong !== undefined ? [{ region: answer.region, strong: answer.strong }] : [],
   );
@@ -170,6 +197,24 @@ function show(answers: readonly RegionStatus[], output: Output): void {
     rows,
   });
   output.say();
+}
+
+function showOperation(operation: UnfinishedOperation, output: Output): void {
+  const { summary, effect, doneIn, pendingIn, pendingShards, forward, back } = operation;
+  const showList = (label: string, list: readonly (string | number)[]): void => {
+    if (list.length > 0) output.say(`  ${label}: ${list.join(', ')}`);
+  };
+  const showSteps = (label: string, steps: UnfinishedOperation['forward'], without: string): void => {
+    output.say(steps.length > 0 ? `  ${label}:` : `  ${without}`);
+    for (const [index, { text, command }] of steps.entries())
+      output.say(`    ${index + 1}. ${text}${command === null ? '' : `: ${command}`}`);
+  };
+  output.say(`\n${summary}. ${effect}`);
+  showList('done in', doneIn);
+  showList('not done in', pendingIn);
+  showList('not ended in shards', pendingShards);
+  showSteps('to finish it', forward, 'the regions finish it by themselves');
+  showSteps('to undo it', back, 'it cannot be undone');
 }
 
 /**

@@ -45,6 +45,7 @@ it('has a runbook for each problem of a region', () => {
     isolated: true,
     owned: [1],
     stoppedStreams: [{ dot: 'eu~1:0:1', advice: 'look' }],
+    operations: [{ operation: 'move-type', harmful: true, forward: [], back: [] }],
   } as unknown as Topology;
   const link = {
     region: 'eu',
@@ -53,7 +54,7 @@ it('has a runbook for each problem of a region', () => {
     incompatibleVersion: '1, 3',
   };
   const problems = [noResponseOf('ap'), ...problemsOf(topology, [link as unknown as LinkInfo])];
-  expect(problems).toHaveLength(7);
+  expect(problems).toHaveLength(8);
   for (const { runbook } of problems)
     expect(existsSync(new URL(`../../../docs/runbooks/${runbook}.md`, import.meta.url)), runbook).toBe(true);
 });

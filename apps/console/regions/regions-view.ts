@@ -6,6 +6,7 @@ import {
   readLinks,
   readMembers,
   readTopology,
+  withSettingsCompared,
   type HealthProblem,
   type LinkInfo,
   type RecentLag,
@@ -85,13 +86,16 @@ export class RegionsView extends RegionPoll<RegionStatus> {
     const silent = [...failures]
       .filter(([region]) => !this.removed.value.includes(region))
       .map(([region, { reason }]) => ({ ...noResponseOf(region), detail: reason }));
+    const topologies = statuses.map(({ topology }) => topology);
     const reported = statuses.flatMap(({ topology, links }) =>
       problemsOf(
-        topology,
+        withSettingsCompared(topology, topologies),
         links.filter(({ region }) => !down.has(region)),
       ),
     );
-    return [...silent, ...reported].toSorted((a, b) => Number(a.isContact) - Number(b.isContact));
+    // Several regions report the same operation.
+    const distinct = reported.filter((one) => one === reported.find(({ text }) => text === one.text));
+    return [...silent, ...distinct].toSorted((a, b) => Number(a.isContact) - Number(b.isContact));
   });
 
   constructor(regions: readonly string[]) {

@@ -18,6 +18,7 @@ import {
   ENGINE_CONFIG,
   ENGINE_PORTS,
   HOST,
+  KEY_FINGERPRINTS,
   PEER_SERVICE,
   PROCESS_ID,
   SETTINGS,
@@ -58,8 +59,9 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
       inject: [SETTINGS, ENGINE, GrpcPeers, CallAuthenticator],
       useFactory: peerServiceOf,
     },
+    { provide: KEY_FINGERPRINTS, inject: [PeerKeys], useFactory: (keys: PeerKeys) => keys.fingerprints },
   ],
-  exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE],
+  exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE, KEY_FINGERPRINTS],
 })
 export class EngineModule {}
 

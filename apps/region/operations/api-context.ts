@@ -3,6 +3,7 @@ import type { Audit } from '@atoll/engine/runtime/audited.js';
 import type { HistogramName } from '@atoll/engine/ports/telemetry.js';
 import type { PrometheusTelemetry, Quantiles } from '@atoll/adapters/metrics/prometheus.js';
 import type { JoinReport, JoinStatement, RegionService } from '@atoll/engine/ports/service.js';
+import type { KeyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import type { ReportError } from './to-atoll-error.js';
 
 /** Dependencies of the operations. */
@@ -14,6 +15,8 @@ export interface ApiContext {
   readonly region: string;
   /** All regions, including this one. */
   readonly members: readonly string[];
+  /** Of the keys in use now. Absent: the process has none of the settings. */
+  readonly keys?: () => readonly KeyFingerprints[];
   readonly quantiles: (name: HistogramName) => Promise<readonly Quantiles[]>;
   readonly recentLag: PrometheusTelemetry['recentLag'];
   readonly report: ReportError;

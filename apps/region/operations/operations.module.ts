@@ -8,11 +8,13 @@ import {
   AUDIT,
   ENGINE,
   ENGINE_CONFIG,
+  KEY_FINGERPRINTS,
   REGION_API,
   REPORT_ERROR,
   SETTINGS,
   TELEMETRY,
 } from '../injection-tokens.js';
+import type { ApiContext } from './api-context.js';
 import { AuthenticationFailures } from './authentication-failures.js';
 import { BearerTokens } from './bearer-tokens.js';
 import { createRegionApi, type RegionApi } from './region-api.js';
@@ -23,7 +25,15 @@ import type { ReportError } from './to-atoll-error.js';
   providers: [
     {
       provide: REGION_API,
-      inject: [SETTINGS, ENGINE, ENGINE_CONFIG, TELEMETRY, REPORT_ERROR, AUDIT],
+      inject: [
+        SETTINGS,
+        ENGINE,
+        ENGINE_CONFIG,
+        TELEMETRY,
+        REPORT_ERROR,
+        AUDIT,
+        { token: KEY_FINGERPRINTS, optional: true },
+      ],
       useFactory: apiOf,
     },
     {
@@ -55,6 +65,7 @@ function apiOf(
   telemetry: PrometheusTelemetry,
   report: ReportError,
   audit: Audit,
+  keys: ApiContext['keys'],
 ): RegionApi {
   return createRegionApi({
     service: process,
@@ -62,6 +73,7 @@ function apiOf(
     types: process.types,
     region,
     members,
+    ...(keys && { keys }),
     quantiles: (name) => telemetry.quantiles(name),
     recentLag: telemetry.recentLag,
     report,

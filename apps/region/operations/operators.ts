@@ -27,6 +27,7 @@ import type {
 import { audited as withAudit, type OperatorAction } from '@atoll/engine/runtime/audited.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import type { ApiContext } from './api-context.js';
+import { describeOperation } from './describe-operation.js';
 import type { RequestContext } from './request-context.js';
 import { vectorObject, type Result } from './result.js';
 
@@ -59,7 +60,11 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
         reason,
         advice: adviceFor[reason](regionOf(dot.actor), region),
       }));
-      return { body: { ...own, ...ready, isolated, clock, pending, quarantined, stoppedStreams } };
+      const operations = status.operations.map(describeOperation);
+      const keys = (context.keys?.() ?? []).map((list) => ({ ...list, accepted: [...list.accepted] }));
+      return {
+        body: { ...own, ...ready, isolated, clock, pending, quarantined, stoppedStreams, operations, keys },
+      };
     },
 
     async links() {

@@ -2,6 +2,7 @@ import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { RecordAuth, TokenAuth } from '@atoll/engine/ports/record-auth.js';
 import type { CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
 import { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import { keyFingerprints, type KeyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import { createRecordAuth, createTokenAuth } from '@atoll/adapters/system/record-auth.js';
 import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
 import type { Settings } from '../config/settings.js';
@@ -11,6 +12,7 @@ interface Keys {
   readonly records: RecordAuth;
   readonly tokens: TokenAuth;
   readonly calls: CallSecrets;
+  readonly fingerprints: readonly KeyFingerprints[];
 }
 
 /** The keys by which regions and processes prove who they are. They can be replaced while the process runs. */
@@ -31,6 +33,8 @@ export class PeerKeys implements OnModuleInit {
   };
 
   readonly callSecrets = (): CallSecrets => this.keys.calls;
+
+  readonly fingerprints = (): readonly KeyFingerprints[] => this.keys.fingerprints;
 
   constructor(
     @Inject(SETTINGS) private readonly settings: Settings,
@@ -56,5 +60,6 @@ function keysOf(settings: Settings, region: string, processes: CallSecrets['proc
     records: createRecordAuth(settings),
     tokens: createTokenAuth({ region, keys: settings.peerKeys }),
     calls: { regions: sharedSecrets(settings), processes },
+    fingerprints: keyFingerprints({ ...settings, region }),
   };
 }

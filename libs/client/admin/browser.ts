@@ -1,4 +1,5 @@
 /** The part of `@atoll/client/admin` that needs no module of Node. The console uses it. */
 export * from './operations.js';
 export * from './health.js';
+export * from './unfinished-operations.js';
 export { handOverAll } from './hand-over-all.js';

@@ -1,4 +1,5 @@
 import { readLinks, readTopology, type AdminClient, type LinkInfo, type Topology } from './operations.js';
+import { describeSteps, explainsSilence, type UnfinishedOperation } from './unfinished-operations.js';
 import { NoResponse } from '../errors.js';
 
 /** A region that has sent no heartbeat for this time is out of contact. Heartbeats are sent every 250 ms. */
@@ -6,6 +7,16 @@ const silenceMillisMax = 3_000;
 
 export function isSilent({ lastHeartbeatMillisAgo }: LinkInfo): boolean {
   return lastHeartbeatMillisAgo === null || lastHeartbeatMillisAgo > silenceMillisMax;
+}
+
+/** Whether a region receives no heartbeats of another one, and neither a removal nor another operation is the reason. */
+export function isCutOff(
+  region: string,
+  link: LinkInfo,
+  operations: readonly UnfinishedOperation[],
+): boolean {
+  const direction = { from: link.region, to: region };
+  return isSilent(link) && !link.removed && !operations.some((one) => explainsSilence(one, direction));
 }
 
 /** What is wrong with the regions, a sentence per problem. */
@@ -56,10 +67,15 @@ export const noResponseOf = (region: string): HealthProblem => ({
 
 /** What is wrong with a region and its links, by its own answers. */
 export function problemsOf(topology: Topology, links: readonly LinkInfo[]): readonly HealthProblem[] {
-  const { region, problem, isolated, owned, stoppedStreams } = topology;
+  const { region, problem, isolated, owned, stoppedStreams, operations } = topology;
   // A process without shards receives no heartbeats.
-  const silent = owned.length === 0 ? [] : links.filter((link) => isSilent(link) && !link.removed);
+  const silent = owned.length === 0 ? [] : links.filter((link) => isCutOff(region, link, operations));
+  // A join and a deploy have problems of their own below, with more details.
+  const halfDone = operations.filter(
+    ({ harmful, operation }) => harmful && operation !== 'join-region' && operation !== 'deploy',
+  );
   return [
+    ...halfDone.map((one) => stateOf(one.summary, 'unfinished-operation', adviceFor(one))),
     ...silent.map((link) => ({
       text: `${region} receives no heartbeats from ${link.region}`,
       runbook: 'region-cut-off',
@@ -83,6 +99,11 @@ export function incompatibilitiesOf(region: string, link: LinkInfo): readonly He
       stateOf(`${region} and ${link.region} declare ${type} differently`, 'atoll-policy-mismatch'),
     ),
   ];
+}
+
+function adviceFor({ effect, forward, back }: UnfinishedOperation): string {
+  const undo = back.length > 0 ? ` To undo it: ${describeSteps(back)}.` : '';
+  return `${effect} To finish it: ${describeSteps(forward)}.${undo}`;
 }
 
 function stateOf(text: string, runbook: string, detail?: string): HealthProblem {

@@ -240,7 +240,7 @@ export interface BarrierState {
 
 export interface LinkStatus {
   readonly region: string;
-  /** Whether an operator has removed the other region here. False in a process without shards. */
+  /** Whether an operator has removed the other region in a shard of this process, which then ignores its heartbeats. */
   readonly removed: boolean;
   readonly lastHeartbeatMillisAgo: number | null;
   /** Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. */
@@ -488,7 +488,7 @@ export interface RegionService {
   ): RunningFeed;
   /** One session token that covers all of the given ones. @throws OperatingError invalid_session */
   joinSessions(sessions: Iterable<string | SessionCursors>): string;
-  /** Asks the other regions. One that has just become silent delays the result by a second. */
+  /** Asks the other regions. One that has just become silent delays the result by half a second. */
   status(): Promise<ServiceStatus>;
   localStatus(): Promise<LocalStatus>;
   owners(): Promise<readonly ShardOwner[]>;

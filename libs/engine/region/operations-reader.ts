@@ -27,8 +27,10 @@ export interface OperationsReaderParts {
   readonly escrowAdmin: Pick<EscrowAdmin, 'hasEscrow'>;
 }
 
-/** How long a database, process or region that does not respond delays each of the two steps of `read`. */
+/** How long the database, or another process of this region, delays each of the two steps of `read`. */
 const waitMillisMax = 1_000;
+/** A region that has just been cut off must not make this one look silent: drills wait a second for the status. */
+const requestMillisMax = 500;
 
 /** Collects the facts that show unfinished operations, from this region and from the others. */
 export class OperationsReader {
@@ -80,7 +82,7 @@ export class OperationsReader {
       workQueue.ownedCount === 0 ||
       peerTracker.silentMillis(region) < silenceMillisMax ||
       shards.some(({ actors }) => actors.removed.get(region)?.isComplete === false);
-    const expected = { kind: 'database', millisMax: waitMillisMax } as const;
+    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
     const responses = await Promise.all(
       this.context.peers.regions.filter(mayRespond).map(async (region) => {
         const response = await this.inTime(requests.one(region, { kind: 'database' }, expected));

@@ -114,7 +114,7 @@ export class StatusReader {
     this.context.telemetry.gauge('blocked_streams', blockedStreams, { from: region });
     return {
       region,
-      removed: removals.length > 0 && removals.every(Boolean),
+      removed: removals.includes(true),
       lastHeartbeatMillisAgo,
       blockedStreams,
       behindHere,

@@ -147,8 +147,7 @@ describe.each([
     const world = await returned();
     const [{ back }] = (await operationsIn(world, 'ap')) as [UnfinishedOperation];
     expect(await world.run(world.guarded('eu').join(false))).toMatchObject({ state: 'removed' });
-    // No other region has these writes.
-    world.loseRecordsTo('ap', true);
+    // No other region has these writes when eu stops.
     for (const id of ids) await like(world, 'eu', id);
     await follow(world, back);
     await expectLikes(world, regions, 3);
@@ -170,6 +169,21 @@ describe('a removal', () => {
     await follow(world, back);
     expect(await becomesStable(world, 'us')).toBe(true);
     for (const name of [...regions, 'eu#2']) expect(await operationsIn(world, name)).toEqual([]);
+  });
+
+  it('shows also if the settings do not name the region any more', async () => {
+    const world = await started();
+    await like(world, 'eu');
+    await world.converged();
+    await world.takeOut('eu');
+    await world.clock.advance(silenceMillis);
+    await remove(world, 'eu', 'us');
+    const operations = await operationsIn(world, 'us');
+    expect(operations).toMatchObject([
+      { operation: 'remove-region', pendingIn: ['ap'], isHarmful: false, back: [] },
+    ]);
+    await follow(world, operations[0]!.forward);
+    expect(await operationsIn(world, 'us')).toEqual([]);
   });
 
   it('has no way back when it is complete in one shard', async () => {

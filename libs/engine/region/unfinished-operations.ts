@@ -5,6 +5,7 @@ import type { ShardOwner } from '../ports/event-log.js';
 import type { LinkStatus, StrongMembers, TypeModes } from '../ports/service.js';
 import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
+import { silenceMillisMax } from '../replication/peer-tracker.js';
 
 /** What one process knows about the operations of operators. Nothing is stored for this purpose. */
 export interface OperationFacts {
@@ -27,8 +28,10 @@ export interface OperationFacts {
 
 /** Finds the operations that have begun and not ended (ADR 0024). */
 export function unfinishedOperations(facts: OperationFacts): readonly UnfinishedOperation[] {
+  // A removed region may have been taken out of the settings.
+  const removed = facts.shards.flatMap(({ actors }) => [...actors.removed.keys()]);
   return [
-    ...allRegions(facts).flatMap((subject) => removalOf(subject, facts) ?? []),
+    ...[...new Set([...allRegions(facts), ...removed])].flatMap((subject) => removalOf(subject, facts) ?? []),
     ...allRegions(facts).flatMap((subject) => joinOf(subject, facts) ?? []),
     ...facts.escrowHolders.map((subject) => revocationOf(subject, facts)),
     ...memberChanges(facts),
@@ -57,22 +60,24 @@ function removalOf(subject: string, facts: OperationFacts): UnfinishedOperation 
     return responses.has(one) ? removers.has(one) : isComplete;
   };
   const pendingIn = remaining.filter((one) => !hasRemoved(one));
+  const isConfigured = allRegions(facts).includes(subject);
+  if (isComplete && !isConfigured) return undefined;
   if (pendingIn.length === 0 && subject === region) return undefined;
   if (pendingIn.length === 0 && isComplete) return closingOf(subject, remaining, facts);
 
   const open = shards.filter(({ actors }) => actors.removed.get(subject)?.isComplete !== true);
   // Once all regions have removed it, each of the others may have ended its streams.
   const mayBeEnded = remaining.length > 1 && remaining.every((one) => removers.has(one));
-  const mayReturn = open.length === shards.length && !mayBeEnded;
+  const mayReturn = isConfigured && open.length === shards.length && !mayBeEnded;
   return {
     operation: 'remove-region',
     subject,
     doneIn: remaining.filter(hasRemoved),
     pendingIn,
     pendingShards: subject === region ? [] : open.map(({ shard }) => shard),
-    isHarmful: true,
+    isHarmful: isConfigured,
     forward: [
-      { action: 'stop', region: subject },
+      ...(isConfigured ? [{ action: 'stop', region: subject } as const] : []),
       ...stepsToReach(remaining, facts),
       { action: 'remove', region: subject },
     ],
@@ -279,8 +284,11 @@ function joiningActorOf(
 
 /** The steps after which all of these regions of the settings respond, or are not needed any more. */
 function stepsToReach(regions: readonly string[], facts: OperationFacts): readonly OperatorStep[] {
+  // Over a slow link, heartbeats arrive although the response is late.
+  const isSilent = ({ region, lastHeartbeatMillisAgo }: LinkStatus): boolean =>
+    !facts.responses.has(region) && (lastHeartbeatMillisAgo ?? Infinity) >= silenceMillisMax;
   return facts.links
-    .filter(({ region }) => regions.includes(region) && !facts.responses.has(region))
+    .filter((link) => regions.includes(link.region) && isSilent(link))
     .map(({ region }) => ({
       action: isRemovalComplete(facts.shards, region) ? 'take-out' : 'start',
       region,

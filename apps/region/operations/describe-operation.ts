@@ -1,0 +1,90 @@
+import type { UnfinishedOperationResponse } from '@atoll/api/admin-responses.js';
+import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import type { OperatorStep, UnfinishedOperation } from '@atoll/engine/ports/unfinished-operation.js';
+
+type Texts = Pick<UnfinishedOperationResponse, 'summary' | 'effect'>;
+type Step = UnfinishedOperationResponse['forward'][number];
+
+const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: string) => Texts>> = {
+  'remove-region': (region) => ({
+    summary: `The removal of ${region} has not finished`,
+    effect: `Regions that have removed ${region} ignore its heartbeats, and nothing becomes stable. The way forward gives up the writes that only ${region} has.`,
+  }),
+  'close-region': (region) => ({
+    summary: `${region} is removed, and still in the settings`,
+    effect: `Reads count as stale, and no type can move to strong. If the database of ${region} has writes that the others lack, it returns only with an empty one.`,
+  }),
+  'join-region': (region) => ({
+    summary: `${region} has not finished joining`,
+    effect: `${region} serves no clients, and nothing becomes stable. It needs all regions: remove one that is lost for good.`,
+  }),
+  'revoke-escrow': (region) => ({
+    summary: `${region} is removed, and still has units of bounded counters`,
+    effect: `No region can spend them. Leave them if a new database of ${region} will join.`,
+  }),
+  'change-members': (region) => ({
+    summary: `The change of the strong member ${region} has not reached all shards`,
+    effect: 'Elections in these shards need a majority of the old members and of the new ones.',
+  }),
+  'move-type': (type) => ({
+    summary: `The move of the type ${type} has not finished`,
+    effect: 'Its consistency differs between shards, and writes wait in shards that are closing.',
+  }),
+  deploy: (subject) => ({
+    summary: `The releases of the regions differ in ${subject}`,
+    effect: 'The regions do not apply the events of each other that depend on it.',
+  }),
+};
+
+/** Adds the words for people, and the commands of the program `atoll`. */
+export function describeOperation(found: UnfinishedOperation): UnfinishedOperationResponse {
+  const { operation, subject, doneIn, pendingIn, pendingShards, isHarmful, forward, back } = found;
+  return {
+    operation,
+    subject,
+    ...textsOf[operation](subject),
+    harmful: isHarmful,
+    doneIn: [...doneIn],
+    pendingIn: [...pendingIn],
+    pendingShards: [...pendingShards],
+    forward: forward.map(describeStep),
+    back: back.map(describeStep),
+  };
+}
+
+function describeStep(step: OperatorStep): Step {
+  const { action } = step;
+  const byHand = (text: string): Step => ({ action, text, command: null });
+  const run = (text: string, words: string): Step => ({ action, text, command: `atoll ${words} --apply` });
+  switch (step.action) {
+    case 'start':
+      return byHand(`start ${step.region}, or find out why it does not respond`);
+    case 'stop':
+      return byHand(`stop all processes of ${step.region}`);
+    case 'take-out':
+      return byHand(`take ${step.region} out of the settings of all regions`);
+    case 'deploy':
+      return byHand(`give ${step.region} the release that all regions are to have`);
+    case 'join':
+      return run(`let ${step.region} join with a new identity`, `region join ${step.region}`);
+    case 'remove':
+      return run(`remove ${step.region} in all other regions`, `region remove ${step.region}`);
+    case 'revoke':
+      return run(
+        `take over the units of ${step.region}`,
+        `escrow revoke --from ${step.region} --database-is-destroyed`,
+      );
+    case 'change-members':
+      return run('change the members of strong shards', memberCommand(step.change));
+    case 'move':
+      return step.isAbort
+        ? run('abort the move', `type move ${step.type} --to ${step.to} --abort`)
+        : run('repeat the move', `type move ${step.type} --to ${step.to}`);
+  }
+}
+
+function memberCommand(change: MemberChange): string {
+  const words = `region ${change.kind} ${change.region} --strong-member`;
+  if (change.kind === 'add') return change.isWitness ? `${words} --witness` : words;
+  return change.isStopped ? `${words} --stopped` : words;
+}

@@ -1,0 +1,114 @@
+import type { UnfinishedOperationResponse } from '@atoll/api/admin-responses.js';
+import type { Topology } from './operations.js';
+
+/** An operation of several regions or shards that has begun and not ended, with the steps that finish or undo it. */
+export type UnfinishedOperation = UnfinishedOperationResponse;
+
+/** Adds the operations that no region knows alone, because they show only when the settings of several are compared. */
+export function withSettingsCompared(topology: Topology, all: readonly Topology[]): Topology {
+  return { ...topology, operations: [...topology.operations, ...additions(all), ...rotations(all)] };
+}
+
+/** Each operation once, as the region reports it that reaches most others and finds most left to do. */
+export function unfinishedOperations(all: readonly Topology[]): readonly UnfinishedOperation[] {
+  const silent = ({ forward }: UnfinishedOperation): number =>
+    forward.filter(({ action }) => action === 'start').length;
+  const reports = all
+    .flatMap((topology) => withSettingsCompared(topology, all).operations)
+    .toSorted(
+      (a, b) =>
+        Number(b.harmful) - Number(a.harmful) ||
+        silent(a) - silent(b) ||
+        b.pendingIn.length - a.pendingIn.length,
+    );
+  return reports.filter((one) => one === reports.find(({ summary }) => summary === one.summary));
+}
+
+/** Whether an operation, and not the network, is the reason that a region receives no heartbeats from another one. */
+export function explainsSilence(
+  { operation, subject, harmful, pendingIn }: UnfinishedOperation,
+  { from, to }: { readonly from: string; readonly to: string },
+): boolean {
+  if (operation === 'remove-region' || operation === 'close-region') return from === subject;
+  // Calls fail in both directions.
+  const refusesCalls = operation === 'add-region' || (operation === 'rotate-signing-key' && harmful);
+  return (
+    refusesCalls &&
+    ((from === subject && pendingIn.includes(to)) || (to === subject && pendingIn.includes(from)))
+  );
+}
+
+/** The steps in one sentence, with the commands in place of their descriptions. */
+export function describeSteps(steps: UnfinishedOperation['forward']): string {
+  return steps.map(({ text, command }) => command ?? text).join(', then ');
+}
+
+/** Regions that the settings of some regions name, and those of others do not. */
+function additions(all: readonly Topology[]): readonly UnfinishedOperation[] {
+  const closing = all.flatMap(({ operations }) =>
+    operations.filter(({ operation }) => operation === 'close-region'),
+  );
+  return [...new Set(all.flatMap(({ members }) => members))].flatMap((subject) => {
+    const others = all.filter(({ region }) => region !== subject);
+    const doneIn = namesOf(others.filter(({ members }) => members.includes(subject)));
+    const pendingIn = namesOf(others.filter(({ members }) => !members.includes(subject)));
+    if (pendingIn.length === 0 || closing.some((one) => one.subject === subject)) return [];
+    const takeOut = byHand('take-out', `take ${subject} out of the settings of all regions`);
+    return {
+      operation: 'add-region',
+      subject,
+      summary: `Only some regions have ${subject} in their settings`,
+      effect: `Nothing becomes stable in them, and the others refuse the calls of ${subject}.`,
+      harmful: true,
+      doneIn,
+      pendingIn,
+      pendingShards: [],
+      forward: [byHand('deploy', `add ${subject} to the settings of ${pendingIn.join(', ')}, and restart`)],
+      back: [byHand('stop', `stop all processes of ${subject}`), takeOut],
+    };
+  });
+}
+
+/** Regions whose keys differ between the settings of the regions. */
+function rotations(all: readonly Topology[]): readonly UnfinishedOperation[] {
+  const lists = all.flatMap(({ region: at, keys }) => keys.map((list) => ({ at, ...list })));
+  return lists.flatMap(({ setting, region: subject, used }) => {
+    if (used === null) return [];
+    const same = lists.filter((one) => one.setting === setting && one.region === subject);
+    const refusing = same.filter(({ accepted }) => !accepted.includes(used));
+    const harmful = refusing.length > 0;
+    const keys = new Set(same.flatMap(({ accepted }) => accepted));
+    const pending = harmful ? refusing : same.filter(({ accepted }) => new Set(accepted).size < keys.size);
+    if (pending.length === 0) return [];
+    const isSigning = setting === 'ATOLL_PUBLIC_KEYS';
+    const pendingIn = pending.map(({ at }) => at).sort();
+    const reload = (text: string) => [byHand('deploy', `${text}, and send SIGHUP`)];
+    return {
+      operation: isSigning ? 'rotate-signing-key' : 'rotate-peer-key',
+      subject,
+      summary: `The keys of ${subject} in ${setting} differ between the regions`,
+      effect: harmful
+        ? `Regions that lack the key in use refuse the ${isSigning ? 'calls and events' : 'session tokens'} of ${subject}.`
+        : `Every region accepts the key that ${subject} uses.`,
+      harmful,
+      doneIn: same.flatMap((one) => (pending.includes(one) ? [] : one.at)).sort(),
+      pendingIn,
+      pendingShards: [],
+      forward: reload(
+        harmful
+          ? `add the key that ${subject} uses to ${setting} of ${pendingIn.join(', ')}`
+          : `give all regions the new value of ${setting}`,
+      ),
+      // Events that it has signed meanwhile need the new public key for ever.
+      back: harmful && isSigning ? [] : reload(`give all regions the earlier value of ${setting}`),
+    };
+  });
+}
+
+function byHand(action: UnfinishedOperation['forward'][number]['action'], text: string) {
+  return { action, text, command: null };
+}
+
+function namesOf(topologies: readonly Topology[]): string[] {
+  return topologies.map(({ region }) => region).sort();
+}
