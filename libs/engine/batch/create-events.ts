@@ -67,6 +67,8 @@ function createGroup(batch: CreationContext, command: PreparedCommand): CreatedE
   const parts = partsOf(command);
   const events: StoredEvent[] = [];
   const consistency = command.isStrong === true ? 'strong' : 'eventual';
+  const notAtomic = parts.length > 1 && consistency === 'eventual' ? checkAtomic(batch, parts) : undefined;
+  if (notAtomic) return notAtomic;
   let { clock } = batch;
   let { stored: seq, hash: prev } = batch.head;
   let bytes = 0;
@@ -88,6 +90,21 @@ function createGroup(batch: CreationContext, command: PreparedCommand): CreatedE
       `the change makes events of ${bytes} bytes; at most ${limits.groupBytesMax} together`,
     );
   return { kind: 'created', events, clock };
+}
+
+/**
+ * Only a leader can keep a group together, so a type that was moved to eventual takes part in none. The refusal is final only when
+ * this region has the events from before the move: the command may be a retry of one of them.
+ */
+function checkAtomic(batch: CreationContext, parts: readonly PreparedCommand[]): Refused | undefined {
+  for (const [index, part] of parts.entries()) {
+    const type = batch.context.types.get(part.entity.type);
+    if (!type || batch.moves.modeOf(type).kind === 'strong') continue;
+    const [code, detail] = ['cross_partition', `${type.name} was moved to eventual`] as const;
+    const error = new OperatingError(code, detail, { fields: [{ path: `/changes/${index}`, code, detail }] });
+    return checkReady(batch, part, type, 'eventual') ?? { kind: 'refused', error };
+  }
+  return undefined;
 }
 
 type CreatedEvent = { readonly kind: 'created'; readonly stored: StoredEvent } | Refused;

@@ -241,3 +241,22 @@ describe('an atomic change of several entities', () => {
     });
   });
 });
+
+describe('an atomic change of a type that was moved to eventual', () => {
+  const withReceipt: Command = { ...add('acme:r', 1, 'receipt'), also: [add('acme:a', 1)] };
+
+  it.each([
+    ['with entities of that type', transfer('acme:a', 'acme:b', 1), '/changes/0'],
+    ['with one of a strong type', withReceipt, '/changes/1'],
+  ])('is refused %s, unless it repeats one from before the move', async (_name, command, path) => {
+    const bank = await Bank.started();
+    const { world } = bank;
+    const earlier = { ...command, mutationId: world.newMutationId('us') };
+    const { dot } = await bank.write('us', earlier);
+    const move = { type: 'account', to: 'eventual', isAbort: false, dryRun: false } as const;
+    await world.run(world.region('eu').moveType(move, { maxWaitMillis: 20_000 }));
+
+    expect(await bank.refusal(bank.write('eu', command))).toEqual({ code: 'cross_partition', path });
+    expect(await bank.write('eu', earlier)).toMatchObject({ dot, replayed: true });
+  });
+});

@@ -117,7 +117,7 @@ export class CommandRouter {
     }
   }
 
-  /** @throws OperatingError owner_moved, cross_partition */
+  /** @throws OperatingError owner_moved */
   private destinationOf({ shard, command, isForwarded }: RoutedCommand): Destination {
     const { strongCommands, workQueue } = this.parts;
     if (!isForwarded && !workQueue.stateOf(shard)) return 'owner';
@@ -176,18 +176,17 @@ export class CommandRouter {
     );
   }
 
-  /** How the types of a command are written in its shard now: they may have been moved. @throws OperatingError owner_moved, cross_partition */
+  /** Strong if all types of the command are that in its shard now: they may have been moved. @throws OperatingError owner_moved */
   private consistencyOf(shard: number, command: PreparedCommand): Consistency {
     const { types } = this.context;
     const { workQueue } = this.parts;
     const state = workQueue.stateOf(shard);
     if (!state) throw new OperatingError('owner_moved', 'this process does not own the shard');
-    const [first = 'eventual', ...others] = partsOf(command).map(({ entity }) => {
+    const isStrong = partsOf(command).every(({ entity }) => {
       const type = types.get(entity.type);
-      return type ? modeOf(state.strong.moves, type).kind : 'eventual';
+      return type !== undefined && modeOf(state.strong.moves, type).kind === 'strong';
     });
-    if (others.every((one) => one === first)) return first;
-    throw new OperatingError('cross_partition', 'one of the types is eventual in this shard');
+    return isStrong ? 'strong' : 'eventual';
   }
 
   /** Sends a command to the process of this region that owns its shard. @throws OperatingError */
