@@ -2,7 +2,12 @@ import { sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { firstMissing, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { checkPhase } from '@atoll/core/consensus/type-moves.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { checkReadiness, type QuarantinedReason, type Readiness } from '@atoll/core/entity/readiness.js';
+import {
+  checkReadiness,
+  type QuarantinedReason,
+  type Readiness,
+  type WaitCause,
+} from '@atoll/core/entity/readiness.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { unreadableType } from '@atoll/core/events/event-codec.js';
 import { missingDependency, type Dependency } from '@atoll/core/sessions/dependencies.js';
@@ -80,8 +85,8 @@ export class EventApplier {
       const result = this.groupReadiness(event, () => false);
       if (result.kind === 'ready') return this.applyUnapplied(event);
       if (result.kind === 'pending' && this.isOrphaned(event)) return this.discardUnapplied(event);
-      if (result.kind === 'pending' && this.unapplied.isChanged(row, result.cause))
-        this.unapplied.addPending(event, result.cause);
+      if (result.kind === 'pending' && (event.group || this.unapplied.isChanged(row, result.cause)))
+        this.keepPending(event, result.cause);
       else if (result.kind === 'quarantined' && row.state === 'pending')
         this.addQuarantined(event, result.reason);
       return undefined;
@@ -167,11 +172,26 @@ export class EventApplier {
     const event = this.parts.storedEvent(dot);
     const result = this.groupReadiness(event, (other) => this.isQuarantined(other));
     if (result.kind === 'quarantined') this.addQuarantined(event, result.reason);
-    else if (result.kind === 'pending') this.unapplied.addPending(event, result.cause);
+    else if (result.kind === 'pending') this.keepPending(event, result.cause);
     else if (this.groupOf(event).some((one) => this.isRebuilding(one)))
       this.unapplied.addPending(event, rebuilding.cause);
     else return this.applyUnapplied(event);
     return undefined;
+  }
+
+  /**
+   * Records why an event still waits. Only progress of its own entity ends the wait for a predecessor. So each event of a group
+   * records its own cause if it has one, and the last of these causes to end lets the group be applied.
+   *
+   * @throws Missing
+   */
+  private keepPending(event: Event, cause: WaitCause): void {
+    if (!event.group) return this.unapplied.addPending(event, cause);
+    for (const one of this.groupOf(event)) {
+      if (one !== event && !this.unapplied.isPending(entityKey(one.entity), one.dot)) continue;
+      const own = this.readinessOf(one, false);
+      this.unapplied.addPending(one, own.kind === 'pending' ? own.cause : cause);
+    }
   }
 
   /** Applies an event that was unapplied, and the rest of its group. @returns the event @throws Missing */
