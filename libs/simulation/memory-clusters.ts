@@ -153,6 +153,12 @@ export class MemoryCluster {
     }
   }
 
+  /** Loses all data. */
+  empty(): void {
+    for (const origin of this.#partitions.keys()) this.recreate(origin);
+    this.controlRecords.clear();
+  }
+
   /** Takes a snapshot of the volume. @returns a function that crashes the cluster and returns it to the snapshot */
   snapshot(): () => void {
     const partitions = [...this.#partitions.values()].flat();

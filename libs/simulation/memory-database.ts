@@ -3,9 +3,11 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import {
   declareType,
   describeType,
+  findIncompatibilities,
   joinDescriptions,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
+import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import {
@@ -156,6 +158,27 @@ export class MemoryDatabase {
       const successions = new Map([...table.actors.successions, own]);
       table.actors = { ...table.actors, isJoined: false, successions };
     }
+  }
+
+  /** False if a process with this declaration refuses to start, because it cannot read an event that the region has applied. */
+  canRead(types: EntityTypes): boolean {
+    return [...this.types.values()].every((stored) => {
+      const type = types.get(stored.name);
+      const differences = findIncompatibilities(stored, type && describeType(type));
+      return !differences.some(({ field }) => this.hasApplied(stored.name, field));
+    });
+  }
+
+  private hasApplied(type: string, field: string | undefined): boolean {
+    return this.shards.some(({ events, discarded, unapplied }) =>
+      [...events.values()].flat().some((record) => {
+        const key = dotKey(record);
+        if (record.entity.type !== type || discarded.has(key) || unapplied.get(key)?.state === 'quarantined')
+          return false;
+        const changes = decodeEvent(Buffer.from(record.bytes).toString())?.changes ?? [];
+        return field === undefined || changes.some((change) => change.field === field);
+      }),
+    );
   }
 
   /** What a process does when it opens the database, after the check that its declaration can read all events. */

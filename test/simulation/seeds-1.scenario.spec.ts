@@ -1,5 +1,6 @@
 import { it } from 'vitest';
 import { sized } from '../scenario-size.js';
-import { runSeeds } from './seeds.js';
+import { expectSeedsToHold } from './expect-seeds.js';
 
-it('keeps every invariant and converges, from seed 1', () => runSeeds(1, sized({ short: 25, full: 100 })));
+it('keeps every invariant and converges, from seed 1', () =>
+  expectSeedsToHold(1, sized({ short: 30, full: 250 })));

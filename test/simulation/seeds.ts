@@ -1,44 +1,44 @@
-import { expect } from 'vitest';
-import { simulate, type SimulationCounts } from './world/simulation.js';
+import { simulate, type SimulationResult } from './world/simulation.js';
+import { features, type Feature } from './world/swarm.js';
 
-/** Each of these must occur at least once over all seeds of a suite. Otherwise the simulation does not test it. */
-const mustHappen: readonly (keyof SimulationCounts)[] = [
-  'missingRangesFetched',
-  'pending',
-  'quarantined',
-  'eventsRedelivered',
-  'crashedBeforeCommit',
-  'crashedAfterCommit',
-  'unknownCommits',
-  'linkedCommits',
-  'ownershipMoves',
-  'fencedBatches',
-  'conflicts',
-  'duplicates',
-  'escrowRequests',
-  'confirmedWrites',
-  'incompleteWrites',
-  'stalenessReported',
-  'staleReads',
-  'boundedReads',
-  'quorumReads',
-  'failedReads',
-  'dependencyWaits',
-  'clockRejections',
-  'leadersReturned',
-  'databasesRestored',
-  'restoredInPairs',
-  'writesAfterUnnoticedRestore',
-];
+/** What several runs have covered. */
+export interface SeedsReport {
+  /** One line for each run that violated an invariant. */
+  readonly failures: readonly string[];
+  /** In how many runs each situation occurred. */
+  readonly runsWith: ReadonlyMap<string, number>;
+  /** The two features that have shared the fewest runs. */
+  readonly rarestPair: { readonly features: readonly [Feature, Feature]; readonly runs: number };
+}
 
-/** With fewer seeds, the rarest of these situations may be missing by chance. */
-const seedsForAllSituations = 25;
+/** Runs the seeds one after another. */
+export async function runSeeds(
+  first: number,
+  count: number,
+  onResult: (seed: number, result: SimulationResult) => void = () => undefined,
+): Promise<SeedsReport> {
+  const failures: string[] = [];
+  const runsWith = new Map<string, number>();
+  const drawn: (readonly Feature[])[] = [];
+  for (let seed = first; seed < first + count; seed += 1) {
+    const result = await (count > 1 ? withoutStacks(() => simulate(seed)) : simulate(seed));
+    onResult(seed, result);
+    if (result.failure)
+      failures.push(`seed ${seed}: ${result.failure.message} (npm run sim -- --seed ${seed})`);
+    for (const [name, times] of result.counts)
+      if (times > 0) runsWith.set(name, (runsWith.get(name) ?? 0) + 1);
+    drawn.push(result.swarm.features);
+  }
+  const pairs = features.flatMap((one, at) =>
+    features.slice(at + 1).map((other) => ({
+      features: [one, other] as const,
+      runs: drawn.filter((all) => all.includes(one) && all.includes(other)).length,
+    })),
+  );
+  return { failures, runsWith, rarestPair: pairs.reduce((a, b) => (b.runs < a.runs ? b : a)) };
+}
 
-const commandsMin = 300;
-const faultsMin = 8;
-const faultKindsMin = 5;
-
-/** Stack traces of rejected commands take 8 % of the run time. `npm run sim` keeps them. */
+/** Stack traces of refused commands take 8 % of the run time. */
 async function withoutStacks<T>(run: () => Promise<T>): Promise<T> {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
@@ -47,31 +47,4 @@ async function withoutStacks<T>(run: () => Promise<T>): Promise<T> {
   } finally {
     Error.stackTraceLimit = stackTraceLimit;
   }
-}
-
-/**
- * Runs the seeds one after another, prints the totals, and fails if an invariant was violated or a required
- * situation never occurred.
- */
-export async function runSeeds(first: number, count: number): Promise<void> {
-  const total = new Map<keyof SimulationCounts, number>();
-  const broken: string[] = [];
-  for (let seed = first; seed < first + count; seed += 1) {
-    const { counts, failure, faultKinds, regions } = await withoutStacks(() => simulate(seed));
-    if (failure) {
-      broken.push(`seed ${seed}: ${failure.message} (npm run sim -- --seed ${seed})`);
-      continue;
-    }
-    expect(counts.commands).toBeGreaterThanOrEqual(commandsMin);
-    expect(counts.faults).toBeGreaterThanOrEqual(faultsMin);
-    expect(faultKinds).toBeGreaterThanOrEqual(faultKindsMin);
-    expect(regions.length).toBeGreaterThanOrEqual(3);
-    for (const [name, value] of Object.entries(counts) as [keyof SimulationCounts, number][]) {
-      total.set(name, (total.get(name) ?? 0) + value);
-    }
-  }
-  const line = [...total].map(([name, value]) => `${name} ${value}`).join(', ');
-  process.stdout.write(`simulated seeds ${first}–${first + count - 1}: ${line}\n`);
-  expect(broken).toEqual([]);
-  if (count >= seedsForAllSituations) expect(mustHappen.filter((name) => !total.get(name))).toEqual([]);
 }

@@ -1,5 +1,5 @@
 import { parseArgs } from 'node:util';
-import { simulate } from './world/simulation.js';
+import { runSeeds } from './seeds.js';
 
 const usage = 'usage: npm run sim -- [--seed N] [--seeds COUNT] [--quiet]\n';
 
@@ -24,20 +24,29 @@ function parseOptions():
 
 /** Prints the trace of one run, or a line per seed. @returns the number of runs that violated an invariant */
 async function run({ first, count, quiet }: NonNullable<ReturnType<typeof parseOptions>>): Promise<number> {
-  let broken = 0;
-  for (let seed = first; seed < first + count; seed += 1) {
-    const { trace, hash, regions, counts, failure } = await simulate(seed);
-    if (count === 1 && !quiet) process.stdout.write(`${trace.join('\n')}\n`);
-    const totals = Object.entries(counts).map(([name, value]) => `${name} ${value}`);
-    process.stdout.write(`seed ${seed}  ${regions.length} regions  hash ${hash}\n  ${totals.join('  ')}\n`);
-    if (failure) {
-      broken += 1;
-      process.stdout.write(
-        `  FAILED: ${failure.stack ?? failure.message}\n  repeat: npm run sim -- --seed ${seed}\n`,
-      );
-    }
+  const print = (line: string): void => void process.stdout.write(`${line}\n`);
+  const { failures, runsWith, rarestPair } = await runSeeds(
+    first,
+    count,
+    (seed, { swarm, trace, hash, failure }) => {
+      if (count === 1 && !quiet) print(trace.join('\n'));
+      const shape = `${swarm.regions.length} regions, ${swarm.shards} shards`;
+      print(`seed ${seed}  ${hash.slice(0, 8)}  ${shape}: ${swarm.features.join(' ')}`);
+      if (failure)
+        print(`  FAILED: ${failure.stack ?? failure.message}\n  repeat: npm run sim -- --seed ${seed}`);
+    },
+  );
+  if (count > 1) {
+    print(
+      `runs with each situation: ${[...runsWith]
+        .sort()
+        .map(([name, runs]) => `${name} ${runs}`)
+        .join(', ')}`,
+    );
+    print(`any two features shared at least ${rarestPair.runs} runs (${rarestPair.features.join(' and ')})`);
+    print(`${count - failures.length} of ${count} seeds hold`);
   }
-  return broken;
+  return failures.length;
 }
 
 /** `npm run sim`. Exits with 1 if an invariant was violated. */

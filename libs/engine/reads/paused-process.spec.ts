@@ -8,7 +8,10 @@ import { SimWorld } from '@atoll/test/simulation/world/sim-world.js';
 const wait = { maxWaitMillis: 5_000 };
 
 async function worldWithTwoProcessesInEu() {
-  const world = new SimWorld(['eu', 'us', 'ap'], new SeededRandom(1));
+  const world = new SimWorld(
+    { regions: ['eu', 'us', 'ap'], shards: 4, regionsWithTwoProcesses: ['eu'] },
+    new SeededRandom(1),
+  );
   await world.start();
   const after = async <T>(work: Promise<T>): Promise<T> => {
     let done = false;

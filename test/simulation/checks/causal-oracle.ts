@@ -3,7 +3,7 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 
 /** An event that was committed in some region. */
 export interface KnownEvent {
-  /** Unique in the simulation: `shard actor:seq`. */
+  /** Unique in the simulation: see `formatDot`. */
   readonly name: string;
   readonly entity: EntityRef;
   readonly dot: { readonly actor: string; readonly seq: number };
@@ -30,15 +30,15 @@ export class CausalOracle {
   private readonly sessions = new Map<number, Past>();
   private readonly applied = new Map<string, Set<string>>();
 
-  /** Records an event. Returns false if it is known already. */
-  addEvent(event: KnownEvent): boolean {
-    if (this.byName.has(event.name)) return false;
+  /** @param isLost no region needs to show an event that was lost with its database */
+  constructor(private readonly isLost: (name: string) => boolean) {}
+
+  addEvent(event: KnownEvent): void {
     this.byName.set(event.name, event);
     const key = entityKey(event.entity);
     const events = this.byEntity.get(key);
     if (events) events.push(event);
     else this.byEntity.set(key, [event]);
-    return true;
   }
 
   /** The events that a client's session has seen. */
@@ -71,7 +71,8 @@ export class CausalOracle {
     const key = entityKey(entity);
     for (const name of past) {
       const event = this.byName.get(name);
-      if (event && entityKey(event.entity) === key && !includes(seen, event.dot)) return name;
+      if (event && entityKey(event.entity) === key && !includes(seen, event.dot) && !this.isLost(name))
+        return name;
     }
     return undefined;
   }
@@ -87,17 +88,17 @@ export class CausalOracle {
   /**
    * The first event that the client of a causal command had seen and that the region does not show.
    *
-   * @param isQuarantined quarantined events do not delay others
+   * @param isUnawaited quarantined and undecided events do not delay others
    */
   missingCause(
     region: string,
     effect: KnownEvent,
-    isQuarantined: (cause: KnownEvent) => boolean,
+    isUnawaited: (cause: KnownEvent) => boolean,
   ): string | undefined {
     const applied = this.appliedIn(region);
     for (const name of this.pasts.get(effect.mutationId) ?? nothing) {
       const cause = this.byName.get(name);
-      if (cause && !applied.has(name) && !isQuarantined(cause)) return name;
+      if (cause && !applied.has(name) && !isUnawaited(cause) && !this.isLost(name)) return name;
     }
     return undefined;
   }

@@ -1,16 +1,16 @@
 import { assert } from '@atoll/core/encoding/assert.js';
-import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
-import { isLogEntity } from '@atoll/core/consensus/records.js';
-import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { dotKey, formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
+import { covers, decodeVector, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
-import type { Event } from '@atoll/core/events/event.js';
+import { entityKey, type Event } from '@atoll/core/events/event.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { conflictKeyText } from '@atoll/core/conflicts/conflicts.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { decodeEntity, type EntityState, entityValue } from '@atoll/core/entity/entity-state.js';
-import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { balanceOf, regionsWithEscrow, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -18,13 +18,14 @@ import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { typesOfRelease } from '../world/entity-types.js';
 
 /** A violated invariant. The message begins with its number. */
 export class BrokenInvariant extends Error {
   override readonly name = 'BrokenInvariant';
 }
 
-function check(condition: boolean, sentence: string): asserts condition {
+export function check(condition: boolean, sentence: string): asserts condition {
   if (!condition) throw new BrokenInvariant(sentence);
 }
 
@@ -33,13 +34,7 @@ export class CommitChecks {
   private readonly hashes = new Map<string, string>();
   private readonly valuesBySeen = new Map<string, string>();
 
-  constructor(private readonly types: EntityTypes) {}
-
-  check(database: MemoryDatabase, parts: readonly ShardCommit[], fenced: readonly number[]): void {
-    for (const part of parts) if (!fenced.includes(part.shard)) this.checkPart(database, part);
-  }
-
-  private checkPart(database: MemoryDatabase, part: ShardCommit): void {
+  check(database: MemoryDatabase, part: ShardCommit): void {
     const { region } = database.identity;
     const last = new Map<string, number>();
     for (const { event, hash, bytes } of part.events) {
@@ -64,19 +59,20 @@ export class CommitChecks {
       check(cursor.applied <= cursor.stored, `INV-3: applied cursor above the stored one in ${region}`);
     }
     for (const row of part.entities) {
-      const type = this.types.get(row.entity.type);
-      const json = parseJson(row.state) as Json;
-      check(type !== undefined, 'the type of an applied event is known');
-      const state = decodeEntity(type, json);
-      checkBounds(`${row.entity.type}/${row.entity.id} in ${region}`, type, state);
-      const seen = canonicalText([...state.seen].sort() as unknown as Json);
-      const key = `${row.entity.type}/${row.entity.id} ${seen}`;
-      const value = row.value === null ? 'null' : row.value;
-      const known = this.valuesBySeen.get(key);
-      check(
-        known === undefined || known === value,
-        `INV-4: equal seen, different values: ${key}: ${known} and ${value}`,
+      const name = entityKey(row.entity);
+      const type = typesOfRelease.first.get(row.entity.type);
+      if (!type) continue;
+      const state = decodeEntity(type, parseJson(row.state) as Json);
+      checkBounds(`${name} in ${region}`, type, state);
+      // The fields that all releases declare alike.
+      const value = canonicalText(
+        [...type.fields].map(([field, { policy }]) =>
+          policy.value(state.fields.get(field) ?? policy.initial()),
+        ),
       );
+      const key = `${name} ${canonicalText([...state.seen].sort() as unknown as Json)}`;
+      const known = this.valuesBySeen.get(key) ?? value;
+      check(known === value, `INV-4: equal seen, different values: ${key}: ${known} and ${value}`);
       this.valuesBySeen.set(key, value);
     }
   }
@@ -99,87 +95,106 @@ function checkBounds(name: string, type: EntityType, state: EntityState): void {
   }
 }
 
-/** Checks after all faults have ended that all regions are equal and match their logs: the liveness properties. */
-export function checkConverged(databases: readonly MemoryDatabase[], types: EntityTypes): void {
-  const [first, ...others] = databases.map((database) => digestOf(database));
-  check(first !== undefined, 'there is a region');
-  for (const other of others) {
-    for (const [part, digest] of Object.entries(first)) {
-      check(other[part] === digest, `not converged: ${part} differ`);
-    }
-  }
-  for (const database of databases) checkAgainstLog(database, types);
+/** `undefined` if all regions store the same events, and none is unapplied. */
+export function whyNotQuiet(databases: readonly MemoryDatabase[]): string | undefined {
+  for (const { identity, shards } of databases)
+    for (const [shard, { unapplied }] of shards.entries())
+      for (const { dot, state, reason = '' } of unapplied.values())
+        return `${formatDot(dot, shard)} is ${state} in ${identity.region} ${reason}`;
+  const cursors = databases.map(cursorsOf);
+  return new Set(cursors).size === 1
+    ? undefined
+    : `the regions store different events:\n${cursors.join('\n')}`;
 }
 
-/** True if all regions store the same events and none is unapplied. */
-export function isQuiet(databases: readonly MemoryDatabase[]): boolean {
-  if (databases.some((database) => database.shards.some((shard) => shard.unapplied.size > 0))) return false;
-  return new Set(databases.map(cursorsOf)).size === 1;
-}
-
-function cursorsOf(database: MemoryDatabase): string {
-  const cursors = database.shards.map((shard) =>
-    [...shard.cursors.values()].map(({ actor, stored, hash }) => `${actor} ${stored} ${hash}`).sort(),
+function cursorsOf({ shards }: MemoryDatabase): string {
+  const streams = shards.flatMap(({ cursors }, shard) =>
+    [...cursors.values()]
+      .filter(({ stored }) => stored > 0)
+      .map(({ actor, stored, hash }) => `${formatDot({ actor, seq: stored }, shard)} ${hash.slice(0, 8)}`),
   );
-  return JSON.stringify(cursors);
+  return streams.sort().join(', ');
 }
 
-function digestOf(database: MemoryDatabase): Readonly<Record<string, string>> {
-  const values = [...database.entities].map(([key, { value }]) => `${key} ${value ?? 'null'}`).sort();
-  const conflicts = [...database.conflicts.values()]
-    .map(({ id, resolutions }) => `${id} ${JSON.stringify(resolvedBy(resolutions))}`)
-    .sort();
-  return {
-    cursors: cursorsOf(database),
-    values: JSON.stringify(values),
-    conflicts: JSON.stringify(conflicts),
-  };
+/** The entities of clients, as the last release reads them. */
+export function storedEntities(database: MemoryDatabase) {
+  const types = withDescriptions(typesOfRelease.second, [...database.types.values()]);
+  return [...database.entities.values()].flatMap(({ entity, shard, state }) => {
+    const type = types.get(entity.type);
+    return type ? [{ entity, shard, type, state: decodeEntity(type, parseJson(state) as Json) }] : [];
+  });
 }
 
-/** Compares states, values and conflicts with the region's own log (INV-1, INV-4, INV-6, INV-7). */
-function checkAgainstLog(database: MemoryDatabase, types: EntityTypes): void {
-  const expectedConflicts = new Set<string>();
-  for (const [shardNumber, shard] of database.shards.entries()) {
-    for (const records of shard.histories.values()) {
+/** `undefined` if each state is stored under the policies that its region knows. */
+export function whyOutdated(databases: readonly MemoryDatabase[]): string | undefined {
+  for (const database of databases)
+    for (const { entity, state } of storedEntities(database))
+      if (state.isOutdated) return `${entityKey(entity)} is outdated in ${database.identity.region}`;
+  return undefined;
+}
+
+/** Checks that the states and conflicts of each region are those of a fresh replay of the log (INV-1, INV-4, INV-6, INV-7). */
+export function checkConverged(databases: readonly MemoryDatabase[]): void {
+  const [first] = databases;
+  check(first !== undefined && whyNotQuiet(databases) === undefined, 'the regions store the same events');
+  const replayed = replay(first);
+  for (const database of databases) {
+    const { region } = database.identity;
+    check(
+      discardedIn(database) === discardedIn(first),
+      `INV-11: ${region} has discarded other events than ${first.identity.region}`,
+    );
+    const stored = new Map(storedEntities(database).map((one) => [entityKey(one.entity), one]));
+    for (const [key, { events, value }] of replayed.entities) {
+      const found = stored.get(key);
+      check(found !== undefined, `INV-1: ${key} has no state in ${region}`);
+      checkClosed(`${key} in ${region}`, found.state.seen, events);
+      const shown = canonicalText(entityValue(found.type, found.state) ?? null);
+      check(shown === value, `INV-4: ${key} is ${shown} in ${region}, and its log gives ${value}`);
+    }
+    const conflicts = [...database.conflicts.values()].map(({ id, resolutions }) =>
+      conflictText(id, resolvedBy(resolutions)),
+    );
+    const other =
+      conflicts.find((one) => !replayed.conflicts.has(one)) ??
+      [...replayed.conflicts].find((one) => !conflicts.includes(one));
+    check(other === undefined, `INV-7: the conflicts of ${region} differ from those of its log: ${other}`);
+  }
+}
+
+const conflictText = (id: string, by: Dot | null | undefined): string => `${id} ${by ? dotKey(by) : 'open'}`;
+
+function discardedIn({ shards }: MemoryDatabase): string {
+  return JSON.stringify(shards.map(({ discarded }) => [...discarded.keys()].sort()));
+}
+
+function replay(database: MemoryDatabase) {
+  const types = withDescriptions(typesOfRelease.second, [...database.types.values()]);
+  const entities = new Map<string, { readonly events: readonly Event[]; readonly value: string }>();
+  const conflicts = new Set<string>();
+  for (const [shard, { histories, discarded }] of database.shards.entries())
+    for (const [key, records] of histories) {
       const events = records
-        .filter(({ actor, seq }) => !shard.discarded.has(dotKey({ actor, seq })))
-        .map(({ bytes }) => readEvent(bytes))
-        .filter(({ entity }) => !isLogEntity(entity));
-      const [sample] = events;
-      if (!sample) continue;
-      const type = types.get(sample.entity.type);
-      check(type !== undefined, `${sample.entity.type} is known`);
-      const name = `${sample.entity.type}/${sample.entity.id} in ${database.identity.region}`;
-      const row = [...database.entities.values()].find(
-        ({ entity }) => entity.type === sample.entity.type && entity.id === sample.entity.id,
-      );
-      check(row !== undefined, `INV-1: ${name} has no state`);
-      const state = decodeEntity(type, parseJson(row.state) as Json);
-      checkClosed(name, state.seen, events);
-      const applied = entityValue(type, rebuildFromLog(type, events));
-      const shown = row.value === null ? undefined : (parseJson(row.value) as Json);
-      check(
-        canonicalText(applied ?? null) === canonicalText(shown ?? null),
-        `INV-4: ${name} differs from its log`,
-      );
+        .filter((record) => !discarded.has(dotKey(record)))
+        .map(({ bytes }) => readEvent(bytes));
+      const entity = events[0]?.entity;
+      const type = entity && types.get(entity.type);
+      if (!entity || !type) continue;
+      entities.set(key, {
+        events,
+        value: canonicalText(entityValue(type, rebuildFromLog(type, events)) ?? null),
+      });
       for (const { field, low, high, resolvedBy: by } of conflictsByDefinition(type, events)) {
-        const text = conflictKeyText({ entity: sample.entity, field, low, high }, shardNumber);
-        const id = testHashing.sha256Hex(testHashing.utf8(text)).slice(0, 32);
-        expectedConflicts.add(`${id} ${by ? dotKey(by) : 'open'}`);
+        const text = conflictKeyText({ entity, field, low, high }, shard);
+        conflicts.add(conflictText(testHashing.sha256Hex(testHashing.utf8(text)).slice(0, 32), by));
       }
     }
-  }
-  const recorded = [...database.conflicts.values()]
-    .map(({ id, resolutions }) => {
-      const by = resolvedBy(resolutions);
-      return `${id} ${by ? dotKey(by) : 'open'}`;
-    })
-    .sort()
-    .join();
-  check(
-    recorded === [...expectedConflicts].sort().join(),
-    `INV-7: conflicts of ${database.identity.region} differ from its log's`,
-  );
+  return { entities, conflicts };
+}
+
+export function seenOf(state: string): VersionVector {
+  const { seen } = parseJson(state) as { readonly seen: Json };
+  return decodeVector(seen) ?? emptyVector;
 }
 
 function checkClosed(name: string, seen: VersionVector, events: readonly Event[]): void {
@@ -189,7 +204,7 @@ function checkClosed(name: string, seen: VersionVector, events: readonly Event[]
   }
 }
 
-function readEvent(bytes: Uint8Array): Event {
+export function readEvent(bytes: Uint8Array): Event {
   const event = decodeEvent(textOf(bytes));
   assert(event !== undefined, 'the log holds events');
   return event;

@@ -5,18 +5,14 @@ import type { Level } from '@atoll/core/sessions/level.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
 import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import type { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { BrokenInvariant } from './commit-checks.js';
+import type { SimWorld } from '../world/sim-world.js';
+import { check } from './commit-checks.js';
 
-/** The parts of the simulation that the checks use. */
-interface ObservedWorld {
-  readonly clock: ManualClock;
-  readonly regions: readonly string[];
-  readonly databases: ReadonlyMap<string, { readonly memory: MemoryDatabase }>;
-  failure: Error | undefined;
-  /** See `SimWorld.storedIn`. */
-  storedIn(region: string, shard: number, actor: string): number;
+/** What the observer knows of databases that were replaced. */
+export interface Losses {
+  /** How far a region has ever stored a stream. */
+  readonly storedIn: (region: string, shard: number, actor: string) => number;
+  readonly isLost: (shard: number, dot: Dot) => boolean;
 }
 
 interface CreatedEvent {
@@ -31,17 +27,11 @@ interface CreatedEvent {
 /** Checks what responses promise against all databases and the true time (INV-2, INV-9, INV-10). */
 export class GuaranteeChecks {
   private readonly created = new Map<string, CreatedEvent[]>();
-  readonly counts = {
-    confirmedWrites: 0,
-    incompleteWrites: 0,
-    stalenessReported: 0,
-    staleReads: 0,
-    boundedReads: 0,
-    quorumReads: 0,
-    failedReads: 0,
-  };
 
-  constructor(private readonly world: ObservedWorld) {}
+  constructor(
+    private readonly world: SimWorld,
+    private readonly losses: Losses,
+  ) {}
 
   /** Records an event that was committed in its region. */
   eventCreated(entity: EntityRef, { shard, dot }: { readonly shard: number; readonly dot: Dot }): void {
@@ -53,9 +43,9 @@ export class GuaranteeChecks {
 
   /** INV-2: an ack is sent only for durable events. */
   checkAck(region: string, { shard, actor, stored }: Ack): void {
-    const durable = this.world.storedIn(region, shard, actor);
+    const durable = this.losses.storedIn(region, shard, actor);
     const name = `${region} acknowledged ${actor}:${stored} of shard ${shard}`;
-    this.check(durable >= stored, `INV-2: ${name}, and stores ${durable}`);
+    check(durable >= stored, `INV-2: ${name}, and stores ${durable}`);
   }
 
   /** INV-9: every region named in a response stores the event, and is named once. */
@@ -64,24 +54,24 @@ export class GuaranteeChecks {
     entity: EntityRef,
     asked: { readonly outcome: WriteOutcome; readonly acks: Acks },
   ): void {
-    const { dot, shard, confirmed } = asked.outcome;
+    const { dot, shard, confirmed, epoch } = asked.outcome;
     const origin = regionOf(dot.actor);
     const name = `${region} reported that ${dotKey(dot)} of shard ${shard}`;
-    for (const other of confirmed) {
-      const stored = this.world.storedIn(other, shard, dot.actor);
-      this.check(stored >= dot.seq, `INV-9: ${name} is stored in ${other}`);
+    for (const other of [epoch === undefined ? region : origin, ...confirmed]) {
+      const stored = this.losses.storedIn(other, shard, dot.actor);
+      check(stored >= dot.seq, `INV-9: ${name} is stored in ${other}`);
     }
-    this.check(
+    check(
       new Set([origin, ...confirmed]).size === confirmed.length + 1,
       `INV-9: ${name} counts a region twice`,
     );
     const members = this.world.regions.length;
     const needed = { local: 0, '1': 1, majority: majorityOf(members) - 1, all: members - 1 }[asked.acks];
-    this.check(
-      confirmed.length >= needed,
+    check(
+      // The epoch of a strong write stands for a majority of the members.
+      confirmed.length >= needed || (epoch !== undefined && asked.acks !== 'all'),
       `INV-9: ${name} has acks=${asked.acks}, by ${confirmed.join()} alone`,
     );
-    if (asked.acks !== 'local') this.counts.confirmedWrites += 1;
     if (confirmed.length + 1 < majorityOf(members)) return;
     const event = this.created
       .get(entityKey(entity))
@@ -102,30 +92,31 @@ export class GuaranteeChecks {
     const { stalenessMillis, seen, entity } = read;
     const now = this.world.clock.monotonicMillis();
     if (level.kind === 'bounded') {
-      this.counts.boundedReads += 1;
       const isWithinBound = stalenessMillis !== null && stalenessMillis <= level.maxMillis;
-      this.check(isWithinBound, `INV-10: ${region} read ${entityKey(entity)} beyond ${level.maxMillis} ms`);
+      check(isWithinBound, `INV-10: ${region} read ${entityKey(entity)} beyond ${level.maxMillis} ms`);
     }
-    if (level.kind === 'quorum') this.counts.quorumReads += 1;
-    if (stalenessMillis !== null) this.counts.stalenessReported += 1;
-    for (const { dot, atMillis: createdMillis, majorityAtMillis } of this.created.get(entityKey(entity)) ??
-      []) {
-      if (includes(seen, dot)) continue;
-      this.counts.staleReads += 1;
+    for (const { dot, shard, atMillis: createdMillis, majorityAtMillis } of this.created.get(
+      entityKey(entity),
+    ) ?? []) {
+      if (includes(seen, dot) || this.losses.isLost(shard, dot) || this.isRemoved(region, shard, dot))
+        continue;
+      this.world.tally('stale read');
       const name = `INV-10: ${region} read ${entityKey(entity)} without ${dotKey(dot)}`;
-      const age = now - createdMillis;
-      this.check(
+      // By the slowest clock.
+      const age = (now - createdMillis) * (1 - (this.world.shape.driftPart ?? 0));
+      check(
         stalenessMillis === null || age <= stalenessMillis,
         `${name}, which is ${age.toFixed(1)} ms old, and reported a staleness of ${stalenessMillis} ms`,
       );
-      this.check(
+      check(
         level.kind !== 'quorum' || majorityAtMillis > atMillis,
         `${name}, which a majority stored before the quorum read began`,
       );
     }
   }
 
-  private check(holds: boolean, sentence: string): void {
-    if (!holds) this.world.failure ??= new BrokenInvariant(sentence);
+  /** Staleness does not count a region that the operator has removed. */
+  private isRemoved(region: string, shard: number, { actor }: Dot): boolean {
+    return this.world.database(region).memory.shard(shard).actors.removed.has(regionOf(actor));
   }
 }

@@ -1,5 +1,5 @@
 import type { EntityType, EntityTypes, DeleteRule } from '@atoll/core/entity/entity-type.js';
-import { membershipType } from '@atoll/core/consensus/records.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
 import {
   addWinsMap,
   addWinsSet,
@@ -30,7 +30,8 @@ type Draw = (
 
 interface SimField {
   readonly policy: AnyPolicy;
-  readonly draw: Draw;
+  /** Absent: single changes do not write the field. */
+  readonly draw?: Draw;
 }
 
 const elements = ['red', 'green', 'blue'];
@@ -48,7 +49,7 @@ const simRegions = ['eu', 'us', 'ap'];
 /** Requests more units than exist, so that regions must request escrow from each other. */
 const trade: Draw = (random) => {
   const by = random.between(1, 4);
-  if (random.chance(0.4)) return { op: 'increment', by };
+  if (random.chance(0.4)) return { op: 'increment', by: by + 2 };
   if (random.chance(0.65)) return { op: 'spend', by };
   if (random.chance(0.5)) return { op: 'reserve', by, forMillis: random.between(50, 800) };
   return { op: 'transfer', to: random.pick(simRegions), by };
@@ -86,7 +87,6 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     fields: {
       count: { policy: counter(), draw: (random) => ({ op: 'increment', by: random.between(-5, 9) }) },
-      views: { policy: growOnlyCounter(), draw: increment },
     },
   },
   cart: {
@@ -161,7 +161,7 @@ const fieldsByType: Readonly<
       },
     },
   },
-  /** Escrow with a lease, which other regions can take over. See escrow-run.ts. */
+  /** Escrow with a lease, which other regions can take over. */
   ticket: {
     onDelete: 'update-wins',
     fields: {
@@ -169,93 +169,89 @@ const fieldsByType: Readonly<
       seats: { policy: boundedCounter({ min: 0, max: 60 }, { leaseMillis: ticketLeaseMillis }), draw: trade },
     },
   },
-  /** Strong type. See strong-clients.ts. */
-  seat: {
-    onDelete: 'update-wins',
-    consistency: 'strong',
-    fields: { owner: { policy: lastWriterWins(), draw: set } },
-  },
-  /** Changed several at a time. See group-clients.ts. */
-  purse: {
+  /** Only atomic groups change `coins`, so their sum is always 0. */
+  account: {
     onDelete: 'update-wins',
     consistency: 'strong',
     partitionBy: { idBefore: ':' },
-    fields: { coins: { policy: counter(), draw: increment } },
+    fields: { owner: { policy: lastWriterWins(), draw: set }, coins: { policy: counter() } },
   },
-  /** The same, but unknown to most regions until they are upgraded. */
+  /** The same, in later releases only. */
   vault: {
     onDelete: 'update-wins',
     consistency: 'strong',
     partitionBy: { idBefore: ':' },
-    fields: { coins: { policy: counter(), draw: increment } },
+    fields: { coins: { policy: counter() } },
   },
-  /** Moved between strong and eventual during the run. See type-move-run.ts. */
-  booth: {
-    onDelete: 'update-wins',
-    fields: { visits: { policy: growOnlyCounter(), draw: increment } },
-  },
-  /** One region declares another merge policy until it is upgraded, so its events are quarantined until then. */
-  torn: {
-    onDelete: 'update-wins',
-    fields: { count: { policy: counter(), draw: increment } },
-  },
-  /** Unknown to most regions until they are upgraded, so its events are quarantined there until then. */
+  /** In later releases only. */
   late: {
     onDelete: 'update-wins',
     fields: { count: { policy: counter(), draw: increment } },
   },
 };
 
-export const lateType = 'late';
-export const divergentType = 'torn';
-export const leasedType = 'ticket';
-export const movedType = 'booth';
-export const purseType = 'purse';
-export const vaultType = 'vault';
+/** Eventual types without escrow. Together they have each merge policy. */
+export const mergedTypes = ['likes', 'cart', 'profile', 'slot', 'viewing', 'note'];
 
-export const simTypes: EntityTypes = new Map(
-  Object.entries(fieldsByType).map(([name, declared]): [string, EntityType] => {
-    const { onDelete, fields, consistency = 'eventual', partitionBy } = declared;
-    return [
-      name,
-      {
-        name,
-        schemaVersion: 1,
-        onDelete,
-        consistency,
-        ...(partitionBy && { partitionBy }),
-        fields: new Map(Object.entries(fields).map(([field, { policy }]) => [field, { policy }])),
-      },
-    ];
-  }),
-);
+/** Entities with one partition key. */
+export const accounts: readonly EntityRef[] = ['p:a', 'p:b', 'p:c'].map((id) => ({ type: 'account', id }));
+export const vault: EntityRef = { type: 'vault', id: 'p:d' };
 
-/** The types of a release that has another policy for `divergentType`. */
-export function withOtherPolicy(types: EntityTypes): EntityTypes {
-  const torn = types.get(divergentType) as EntityType;
-  return new Map([
-    ...types,
-    [divergentType, { ...torn, fields: new Map([['count', { policy: growOnlyCounter() }]]) }],
-  ]);
+/** Every type has this counter. It only grows, so its value shows which commands a read includes. */
+export const visitsField = 'visits';
+/** Later releases add this field to every type. */
+export const addedField = 'extra';
+
+/** `second` adds types and a field. `rival` adds the same, but its field has another policy. */
+export const releases = ['first', 'second', 'rival'] as const;
+export type Release = (typeof releases)[number];
+
+function fieldsOf(type: string, release: Release): Readonly<Record<string, SimField>> {
+  const added: Readonly<Record<Release, Record<string, SimField>>> = {
+    first: {},
+    second: { [addedField]: { policy: addWinsSet(), draw: element } },
+    rival: { [addedField]: { policy: counter(), draw: increment } },
+  };
+  const visits = { policy: growOnlyCounter(), draw: increment };
+  return { ...fieldsByType[type]?.fields, [visitsField]: visits, ...added[release] };
 }
 
-/** Including the internal type for memberships. */
-export const storedTypes: EntityTypes = new Map([...simTypes, [membershipType.name, membershipType]]);
+function declare(release: Release): EntityTypes {
+  const declared = Object.entries(fieldsByType).filter(
+    ([name]) => release !== 'first' || (name !== 'late' && name !== vault.type),
+  );
+  return new Map(
+    declared.map(
+      ([name, { onDelete, consistency = 'eventual' as const, partitionBy }]): [string, EntityType] => {
+        const fields = new Map(
+          Object.entries(fieldsOf(name, release)).map(([field, { policy }]) => [field, { policy }]),
+        );
+        return [
+          name,
+          { name, schemaVersion: 1, onDelete, consistency, ...(partitionBy && { partitionBy }), fields },
+        ];
+      },
+    ),
+  );
+}
 
-/** Types that regions know before their upgrade. */
-export const oldTypes: EntityTypes = new Map(
-  [...simTypes].filter(([name]) => name !== lateType && name !== vaultType),
-);
+export const typesOfRelease: Readonly<Record<Release, EntityTypes>> = {
+  first: declare('first'),
+  second: declare('second'),
+  rival: declare('rival'),
+};
 
-/** Draws one to three operations on an entity of the type. */
+/** Draws one to three operations on an entity of the type, as a client of this release sends them. */
 export function drawOperations(
-  type: string,
+  { type, release }: { readonly type: string; readonly release: Release },
   random: SeededRandom,
   unique: string,
 ): readonly FieldOperation[] {
-  const fields = Object.entries(fieldsByType[type]?.fields ?? {});
+  const fields = Object.entries(fieldsOf(type, release)).flatMap(([field, { draw }]) =>
+    draw ? { field, draw } : [],
+  );
   return Array.from({ length: random.chance(0.8) ? 1 : random.between(2, 3) }, (_, index) => {
-    const [field, { draw }] = random.pick(fields);
+    const { field, draw } = random.pick(fields);
     return { ...draw(random, `${unique}/${index}`), field } as FieldOperation;
   });
 }

@@ -7,9 +7,12 @@ import type { EventRange } from '@atoll/engine/ports/event-log.js';
 import type { Heartbeat, ProvenEvents } from '@atoll/engine/ports/peers.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import type { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { malformed } from './malformed.js';
+import type { SimWorld } from './sim-world.js';
+
+/** Interval at which it writes an invented event. */
+const forgedRecordMillis = 100;
 
 /** Far more events than any region creates. */
 const impossibleSeq = 2 ** 50;
@@ -22,20 +25,26 @@ const malformedChance = 0.1;
  * of the others, and in its heartbeats. Some of its messages and commands are malformed. It has only its own signing key.
  */
 export class LyingRegion {
-  readonly counts = { forgedEvents: 0, falseClaims: 0, malformedMessages: 0 };
-  isLying = true;
   private readonly proofs: OriginProofs;
 
-  constructor(
+  private readonly others: readonly string[];
+
+  private constructor(
+    private readonly world: SimWorld,
     readonly region: string,
-    private readonly others: readonly string[],
     private readonly random: SeededRandom,
   ) {
+    this.others = world.others(region);
     this.proofs = new OriginProofs({ region, auth: testAuth(region), hashing: testHashing });
   }
 
-  stop(): void {
-    this.isLying = false;
+  /** Lets a random region lie until a time. */
+  static async lie(world: SimWorld, random: SeededRandom, untilMillis: number): Promise<void> {
+    const liar = (world.liar = new LyingRegion(world, random.pick(world.regions), random));
+    world.note(`${liar.region} lies`);
+    for (; world.now < untilMillis; await world.pause(forgedRecordMillis))
+      liar.writeRecord(random.between(0, world.shards - 1));
+    world.liar = undefined;
   }
 
   /**
@@ -44,14 +53,14 @@ export class LyingRegion {
    * @param decode with a fault that it accepts, the message would be a valid one of a faulty leader or voter
    */
   malformedCopy(payload: Uint8Array, decode: (payload: Uint8Array) => unknown): Uint8Array | undefined {
-    if (!this.isLying || !this.random.chance(malformedChance)) return undefined;
+    if (!this.random.chance(malformedChance)) return undefined;
     const faults = [...malformed(parseJson(Buffer.from(payload).toString()) as Json)];
     const copy = Buffer.from(JSON.stringify(this.random.pick(faults).message));
     try {
       decode(copy);
       return undefined;
     } catch {
-      this.counts.malformedMessages += 1;
+      this.world.tally('malformed message');
       return copy;
     }
   }
@@ -59,9 +68,8 @@ export class LyingRegion {
   /** Replaces or adds an event in a range that another region fetches. */
   changeFetched({ actor }: EventRange, { events, proof }: ProvenEvents): ProvenEvents {
     const last = events.at(-1);
-    if (!this.isLying || !last || regionOf(actor) === this.region || this.random.chance(0.5))
-      return { events, proof };
-    this.counts.forgedEvents += 1;
+    if (!last || regionOf(actor) === this.region || this.random.chance(0.5)) return { events, proof };
+    this.world.tally('forged event');
     if (this.random.chance(0.5)) return { events: [...events.slice(0, -1), deletion(last)], proof };
     const invented = successor(last);
     return { events: [...events, invented], proof: this.random.chance(0.5) ? proof : this.proofOf(invented) };
@@ -69,8 +77,8 @@ export class LyingRegion {
 
   /** Claims to store events that their region never created, also of actors that do not exist. */
   changeHeartbeat(heartbeat: Heartbeat): Heartbeat {
-    if (!this.isLying || this.random.chance(0.5)) return heartbeat;
-    this.counts.falseClaims += 1;
+    if (this.random.chance(0.5)) return heartbeat;
+    this.world.tally('false claim');
     const victim = this.random.pick(this.others);
     const claims = [`${victim}~1`, `${victim}~${this.random.between(2, 1_000)}`];
     const shards = heartbeat.shards.map((report) => ({
@@ -81,14 +89,15 @@ export class LyingRegion {
   }
 
   /** Writes an invented event after the last one that a region has published in a shard, to another region's cluster. */
-  writeRecord(clusters: MemoryClusters, shard: number): void {
+  private writeRecord(shard: number): void {
+    const { clusters } = this.world;
     const victim = this.random.pick(this.others);
     const cluster = clusters.cluster(this.random.pick(this.others.filter((other) => other !== victim)));
     const last = unpackEvents(cluster.partition(victim, shard).records.at(-1)?.value ?? new Uint8Array())?.at(
       -1,
     );
-    if (!this.isLying || !last || last.length === 0) return;
-    this.counts.forgedEvents += 1;
+    if (!last || last.length === 0) return;
+    this.world.tally('forged event');
     const value = successor(last);
     cluster.inject(victim, shard, { key: String(shard), value, proof: this.proofOf(value) });
   }

@@ -5,8 +5,10 @@ import {
   type RegionIdentity,
   type ShardCommit,
 } from '@atoll/engine/ports/event-log.js';
+import type { RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
+import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { ManualClock } from '@atoll/simulation/manual-clock.js';
 import type { ProcessLife } from './process-life.js';
@@ -35,21 +37,15 @@ export interface SimDatabase {
   memory: MemoryDatabase;
   readonly clock: ManualClock;
   readonly random: SeededRandom;
-  up: boolean;
+  /** Number of faults that keep the server down now. */
+  outages: number;
   faults: CommitFaults;
-  readonly stats: {
-    crashedBeforeCommit: number;
-    crashedAfterCommit: number;
-    unknownCommits: number;
-    /** Commits of shards that depend on each other. */
-    linkedCommits: number;
-  };
+  readonly tally: (situation: string) => void;
+  readonly newActor: () => string;
   /** Called after every commit, to check invariants. */
-  readonly committed: (
-    memory: MemoryDatabase,
-    parts: readonly ShardCommit[],
-    fenced: readonly number[],
-  ) => void;
+  readonly committed: (memory: MemoryDatabase, parts: readonly ShardCommit[]) => void;
+  /** Called when a process decides that the database lacks nothing. */
+  readonly confirmed: () => void;
 }
 
 /** Longest delay of a commit whose response was lost. */
@@ -57,21 +53,41 @@ const lateCommitMillisMax = 400;
 
 /** The in-memory event log with latency, outages, and commits of unknown outcome. */
 export class SimLog implements EventLog {
-  private readonly inner: MemoryEventLog;
-  private readonly memory: MemoryDatabase;
+  readonly identity: RegionIdentity;
+  private connected: {
+    readonly memory: MemoryDatabase;
+    readonly log: MemoryEventLog;
+    readonly database: MemoryRegionDatabase;
+  };
 
   constructor(
     private readonly database: SimDatabase,
     private readonly life: ProcessLife,
     private readonly crash: () => void,
   ) {
-    this.memory = database.memory;
-    this.inner = new MemoryEventLog(this.memory);
+    this.identity = database.memory.identity;
+    this.connected = this.connect();
   }
 
-  get identity(): RegionIdentity {
-    return this.inner.identity;
+  private connect(): SimLog['connected'] {
+    const { memory, newActor } = this.database;
+    return { memory, log: new MemoryEventLog(memory), database: new MemoryRegionDatabase(memory, newActor) };
   }
+
+  private get inner(): MemoryEventLog {
+    return this.connected.log;
+  }
+
+  readonly regionDatabase: RegionDatabase = {
+    read: () => this.call(() => this.connected.database.read()),
+    confirm: (...args) =>
+      this.call(async () => {
+        await this.connected.database.confirm(...args);
+        this.database.confirmed();
+      }),
+    recordLoss: (reason) => this.call(() => this.connected.database.recordLoss(reason)),
+    replaceActor: (replaces) => this.call(() => this.connected.database.replaceActor(replaces)),
+  };
 
   readonly takeOver: EventLog['takeOver'] = (...args) => this.call(() => this.inner.takeOver(...args));
   readonly raiseOwnerEpoch: EventLog['raiseOwnerEpoch'] = (...args) =>
@@ -129,16 +145,16 @@ export class SimLog implements EventLog {
     parts: readonly ShardCommit[],
     isAllOrNone = false,
   ): Promise<{ readonly fenced: readonly number[] }> {
-    const { faults, random, stats } = this.database;
+    const { faults, random, tally } = this.database;
     const draw = random.fraction();
     let edge = faults.crashBefore;
     if (draw < edge) {
-      stats.crashedBeforeCommit += 1;
+      tally('crash before a commit');
       this.crash();
     } else if (draw < (edge += faults.crashAfter)) {
       return this.call(async () => {
         const result = await this.commitNow(parts, isAllOrNone);
-        stats.crashedAfterCommit += 1;
+        tally('crash after a commit');
         this.crash();
         return result;
       });
@@ -151,10 +167,12 @@ export class SimLog implements EventLog {
       });
     } else if (draw < edge + faults.unknownLater) {
       // The database still executes the statement after the connection is lost, unless a newer epoch fences it.
-      this.database.clock.after(
-        random.between(1, lateCommitMillisMax),
-        () => void this.commitNow(parts, isAllOrNone).catch(ignoreRefusal),
-      );
+      const { memory } = this.connected;
+      const { serverStart } = memory;
+      this.database.clock.after(random.between(1, lateCommitMillisMax), () => {
+        if (memory === this.database.memory && memory.serverStart === serverStart)
+          this.commitNow(parts, isAllOrNone).catch(ignoreRefusal);
+      });
       return this.call(() => this.unknown());
     }
     return this.call(() => this.commitNow(parts, isAllOrNone));
@@ -165,14 +183,26 @@ export class SimLog implements EventLog {
     isAllOrNone: boolean,
   ): Promise<{ readonly fenced: readonly number[] }> {
     const result = await this.inner.commit(parts, isAllOrNone);
-    if (isAllOrNone && parts.length > 1 && result.fenced.length === 0) this.database.stats.linkedCommits += 1;
-    this.database.committed(this.memory, parts, result.fenced);
+    if (isAllOrNone && parts.length > 1 && result.fenced.length === 0)
+      this.database.tally('commit of dependent shards');
+    const stored = parts.filter(({ shard }) => !result.fenced.includes(shard));
+    this.database.committed(this.connected.memory, stored);
     return result;
   }
 
   private unknown(): Promise<never> {
-    this.database.stats.unknownCommits += 1;
+    this.database.tally('commit with unknown outcome');
     return Promise.reject(new CommitUnknown('the connection was lost before the response'));
+  }
+
+  /** A restored volume takes the place of the earlier one. If it has another actor, the process starts again. */
+  private reconnect(): boolean {
+    const { memory, outages } = this.database;
+    if (outages > 0) return false;
+    if (memory === this.connected.memory) return true;
+    if (memory.identity.actor === this.identity.actor) this.connected = this.connect();
+    else this.crash();
+    return this.life.isAlive;
   }
 
   /** Adds latency before and after the operation. A process that died in between gets no response. */
@@ -180,7 +210,7 @@ export class SimLog implements EventLog {
     const { random, clock } = this.database;
     return new Promise((resolve, reject) => {
       this.life.after(random.fraction() * 2, () => {
-        const done = this.database.up ? work() : Promise.reject(new LogUnavailable('the database is down'));
+        const done = this.reconnect() ? work() : Promise.reject(new LogUnavailable('the database is down'));
         done.then(
           (value) => clock.after(random.fraction() * 2, () => this.life.runWhenActive(() => resolve(value))),
           (error: unknown) =>

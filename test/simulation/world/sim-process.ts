@@ -1,14 +1,16 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { sleep } from '@atoll/engine/ports/clock.js';
 import { limitsDefault, type Limits, type Timing } from '@atoll/engine/ports/limits.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
+import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import type { IncomingRecord, Subscription, Transport } from '@atoll/engine/ports/transport.js';
 import { decodeNotification, decodeRequest, decodeResponse } from '@atoll/engine/protocol/messages.js';
-import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
+import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import { testAuth, testHashing, testTokenAuth } from '@atoll/simulation/memory-auth.js';
 import type { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
 import { receiveMessage, type MemoryNetwork, type MemoryPeers } from '@atoll/simulation/memory-peers.js';
-import type { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
 import { MemoryTransport } from '@atoll/simulation/memory-transport.js';
 import type { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { SimLog, type SimDatabase } from './sim-log.js';
@@ -71,6 +73,8 @@ const tightLimits: Partial<Limits> = {
   rebuildEventsMax: 6,
 };
 
+const stopMillisMax = 500;
+
 export interface SimProcessOptions {
   readonly id: string;
   readonly region: string;
@@ -86,16 +90,15 @@ export interface SimProcessOptions {
   readonly network: MemoryNetwork;
   /** Changes what the process sends, if its region lies at the moment. */
   readonly liar: () => LyingRegion | undefined;
-  readonly telemetry: MemoryTelemetry;
+  readonly telemetry: Telemetry;
   readonly timing: Timing;
-  readonly limits?: Partial<Limits>;
   readonly mutationId: (region: string) => string;
   /** Called with every ack that is sent, to check it. */
   readonly onAck: (ack: Ack) => void;
   /** Uniform in [0, 1). */
   readonly fraction: () => number;
   /** Called when the process has crashed. */
-  readonly onCrash: (process: SimProcess) => void;
+  readonly onCrash: () => void;
 }
 
 const decodeAs =
@@ -115,11 +118,12 @@ function readResponse(payload: Uint8Array): void {
 /** One service process from start to crash: the real engine on simulated adapters. */
 export class SimProcess {
   readonly life: ProcessLife;
-  readonly service: RegionProcess;
+  readonly engine: Region;
   readonly id: string;
   readonly region: string;
   private readonly transport: MemoryTransport;
   private readonly peers: MemoryPeers;
+  private readonly openCalls = new Set<() => void>();
 
   constructor(private readonly options: SimProcessOptions) {
     const { region, address, clock, clusters, network } = options;
@@ -149,9 +153,12 @@ export class SimProcess {
       },
     });
     const { peers, life } = this;
-    this.service = createRegionProcess(
+    const log = new SimLog(options.database, life, () => this.crash());
+    this.engine = buildRegion(
       {
-        log: new SimLog(options.database, life, () => this.crash()),
+        log,
+        database: log.regionDatabase,
+        restart: () => void this.stop(),
         transport: new SimTransport(this.transport, life),
         peers: {
           regions: peers.regions,
@@ -199,10 +206,31 @@ export class SimProcess {
         types: options.types,
         members: options.regions,
         preferredLeader: options.regions[0],
-        limits: { ...limitsDefault, ...tightLimits, ...options.limits },
+        limits: { ...limitsDefault, ...tightLimits },
         timing: options.timing,
       },
     );
+  }
+
+  get service(): RegionProcess {
+    return this.engine.process;
+  }
+
+  /** A request of a client or an operator. It waits while the process is paused, and its connection breaks at a crash. */
+  call<T>(request: () => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const disconnect = (): void => reject(new OperatingError('unavailable', 'the connection was lost'));
+      this.openCalls.add(disconnect);
+      this.serve(request)
+        .then(resolve, reject)
+        .finally(() => this.openCalls.delete(disconnect));
+    });
+  }
+
+  /** Like SIGTERM, and `kill -9` if the process takes too long. */
+  async stop(): Promise<void> {
+    await Promise.race([this.engine.stop(), sleep(this.options.clock, stopMillisMax)]);
+    this.crash();
   }
 
   /** Like `kill -9`. */
@@ -211,7 +239,8 @@ export class SimProcess {
     this.life.die();
     this.transport.crash();
     this.peers.crash();
-    this.options.onCrash(this);
+    for (const disconnect of this.openCalls) disconnect();
+    this.options.onCrash();
   }
 
   private serve<T>(handler: () => Promise<T>): Promise<T> {

@@ -1,296 +1,197 @@
-import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import type { CounterName } from '@atoll/engine/ports/telemetry.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { testHashing } from '@atoll/simulation/memory-auth.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { SeededRandom } from '@atoll/simulation/seeded-random.js';
-import { BrokenInvariant, checkConverged, isQuiet } from '../checks/commit-checks.js';
-import { EventualClients, type HistoryEntry } from './eventual-clients.js';
-import { planFaults, planRestore } from './faults.js';
+import { BrokenInvariant, check, checkConverged, whyNotQuiet, whyOutdated } from '../checks/commit-checks.js';
+import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
+import { Client, request } from './clients.js';
+import { causeDisasters } from './disasters.js';
+import { accounts, visitsField } from './entity-types.js';
+import { causeFaults } from './faults.js';
+import { FeedFollower } from './feed-follower.js';
 import { LyingRegion } from './lying-region.js';
-import { noCommitFaults } from './sim-log.js';
-import { GroupClients } from './group-clients.js';
-import { StrongClients } from './strong-clients.js';
-import { storedTypes, lateType, leasedType, movedType, simTypes, divergentType } from './entity-types.js';
+import { Operator } from './operator.js';
 import { SimWorld } from './sim-world.js';
-import { restoreUnnoticed } from './unnoticed-restore.js';
-
-/** Events that occurred in a run. */
-export interface SimulationCounts {
-  readonly commands: number;
-  readonly acknowledged: number;
-  readonly faults: number;
-  readonly missingRangesFetched: number;
-  readonly pending: number;
-  readonly quarantined: number;
-  readonly eventsRedelivered: number;
-  readonly crashedBeforeCommit: number;
-  readonly crashedAfterCommit: number;
-  readonly unknownCommits: number;
-  readonly linkedCommits: number;
-  readonly ownershipMoves: number;
-  readonly fencedBatches: number;
-  readonly conflicts: number;
-  readonly duplicates: number;
-  readonly rebuilds: number;
-  readonly escrowRequests: number;
-  readonly electionsWon: number;
-  readonly leadersReturned: number;
-  readonly strongAnswered: number;
-  readonly strongDiscarded: number;
-  readonly membersChanged: number;
-  readonly groupsAnswered: number;
-  readonly groupsRead: number;
-  readonly confirmedWrites: number;
-  readonly incompleteWrites: number;
-  readonly stalenessReported: number;
-  readonly staleReads: number;
-  readonly boundedReads: number;
-  readonly quorumReads: number;
-  readonly failedReads: number;
-  readonly dependencyWaits: number;
-  readonly clockRejections: number;
-  readonly forgedEvents: number;
-  readonly falseClaims: number;
-  readonly malformedMessages: number;
-  readonly databasesRestored: number;
-  readonly restoredInPairs: number;
-  readonly writesAfterUnnoticedRestore: number;
-}
+import { drawSwarm, type Swarm } from './swarm.js';
 
 export interface SimulationResult {
-  readonly seed: number;
-  readonly regions: readonly string[];
-  readonly faultKinds: number;
+  readonly swarm: Swarm;
+  /** Hash of the trace, to compare runs. */
   readonly hash: string;
   readonly trace: readonly string[];
-  readonly counts: SimulationCounts;
+  /** How often each situation occurred, and the counters of the regions. */
+  readonly counts: ReadonlyMap<string, number>;
   /** The violated invariant. */
   readonly failure?: Error;
 }
 
-const commandsPerRun = 320;
-const clients = 16;
-const strongClients = 5;
-const strongOperations = 16;
-const groupClients = 3;
-const groupOperations = 10;
-const faultsPerRun = 10;
-/** Faults start within this time, which is about as long as the clients run. */
-const faultSpanMillis = 2_500;
-const clientsMillisMax = 300_000;
-const healMillisMax = 120_000;
-/** Interval at which a lying region writes an invented event. */
-const forgedRecordMillis = 50;
-/** Interval at which convergence is checked. */
-const healCheckMillis = 100;
-
-/** One run in so many ends with a restore that the region does not notice. */
-const unnoticedRestoreEvery = 8;
-
-const allRegions = ['eu', 'us', 'ap', 'sa', 'af'];
+const clients = 9;
+const troubleMillisMax = 120_000;
+/** Time for each condition after the last fault. It includes the operator's work. */
+const recoveryMillisMax = 90_000;
+const pollMillis = 200;
 
 /**
- * Runs clients under faults and checks invariants at every commit. Then ends all faults and requires
- * convergence. The same seed gives the same run.
+ * One run. Clients and an operator use the features that the seed draws, while faults and disasters occur; the observer checks
+ * each commit and response. Then the operator repairs what the status shows, and the regions must be equal, have what clients
+ * were promised, and work. The same seed gives the same run.
  */
-export async function simulate(
-  seed: number,
-  { withGroups = false, withLiar = false } = {},
-): Promise<SimulationResult> {
-  const random = new SeededRandom(seed);
-  const regions = allRegions.slice(0, random.between(3, 5));
-  const world = new SimWorld(regions, random.branch('world'));
-  const clientsOf = new EventualClients(world, random.branch('clients'), entitiesOf(random));
-  const strong = new StrongClients(world, random.branch('strong'));
-  const groups = new GroupClients(world, random.branch('groups'));
-  if (withLiar) startLying(world, random.branch('liar'));
-  const hasUnnoticedRestore = seed % unnoticedRestoreEvery === 0;
-  let writesAfterUnnoticedRestore = 0;
-  let kinds = 0;
+export async function simulate(seed: number): Promise<SimulationResult> {
+  const random = new SeededRandom(seed).branch('run');
+  const swarm = drawSwarm(random.branch('swarm'));
+  const world = new SimWorld(swarm, random.branch('world'));
+  const operator = new Operator(world, random.branch('operator'), swarm);
+  const history: ClientHistory = { commands: [], strongReads: [], announced: new Set() };
+  const run = { world, swarm, operator, history, random };
+  const follower = swarm.has('feeds')
+    ? new FeedFollower(world, random.branch('feed'), history.announced)
+    : undefined;
   let failure: Error | undefined;
   try {
     await world.start();
-    const planned = planFaults(world, random.branch('faults'), faultsPerRun, faultSpanMillis);
-    kinds = planned.size;
-    if (!hasUnnoticedRestore) planRestore(world, random.branch('restores'), faultSpanMillis);
-    let done = false;
-    Promise.all([
-      clientsOf.run(clients, commandsPerRun),
-      strong.run(strongClients, strongOperations),
-      groups.run(withGroups ? groupClients : 0, groupOperations),
-    ]).then(
-      () => (done = true),
-      (error: unknown) => (world.failure ??= error instanceof Error ? error : new Error(String(error))),
-    );
-    if (!(await world.step(() => done, clientsMillisMax)))
-      throw new BrokenInvariant('the clients did not finish');
-    await heal(world);
-    checkConverged(databasesOf(world), storedTypes);
-    if ((world.telemetry.counts.get('unexpected_errors_total') ?? 0) > 0)
-      throw new BrokenInvariant('an item of a batch met an unexpected error');
-    checkHistory(world, clientsOf.history);
-    strong.check(databasesOf(world));
-    groups.check(databasesOf(world));
-    if (hasUnnoticedRestore) {
-      writesAfterUnnoticedRestore = await restoreUnnoticed(world, random.branch('unnoticed'));
-      checkConverged(databasesOf(world), storedTypes);
-    }
+    await follower?.start();
+    operator.beOnCall().catch(world.fail);
+    await complete(world, causeTrouble(run), troubleMillisMax);
+    world.note('all faults have ended');
+    await complete(world, recover(run), Infinity);
+    await complete(world, checkEnd(run), Infinity);
   } catch (error) {
     failure = error instanceof Error ? error : new Error(String(error));
+    for (const line of world.databases.flatMap(describeShards)) world.note(line);
     world.note(`failed: ${failure.message}`);
   }
-  const counts = { ...countsOf(world, clientsOf, { strong, groups }), writesAfterUnnoticedRestore };
+  const { trace, situations, telemetry } = world;
+  const hash = testHashing.sha256Hex(testHashing.utf8(trace.join('\n')));
   return {
-    seed,
-    regions,
-    faultKinds: kinds,
-    hash: world.hash(),
-    trace: world.trace,
-    counts,
+    swarm,
+    hash,
+    trace,
+    counts: new Map([...situations, ...telemetry.counts]),
     ...(failure && { failure }),
   };
 }
 
-function entitiesOf(random: SeededRandom): readonly { readonly type: string; readonly id: string }[] {
-  const types = [...simTypes].flatMap(([type, { consistency }]) =>
-    consistency === 'eventual' && type !== leasedType && type !== movedType ? type : [],
-  );
-  return Array.from({ length: 18 }, (_, index) => ({
-    type:
-      index < types.length
-        ? (types[index] ?? '')
-        : random.pick(types.filter((type) => type !== lateType && type !== divergentType)),
-    id: `e${index}`,
-  }));
-}
-
-function databasesOf(world: SimWorld): readonly MemoryDatabase[] {
-  return [...world.databases.values()].map(({ memory }) => memory);
-}
-
-/** One region lies until all faults end. */
-function startLying(world: SimWorld, random: SeededRandom): void {
-  const region = random.pick(world.regions);
-  const others = world.regions.filter((other) => other !== region);
-  const liar = new LyingRegion(region, others, random);
-  world.liar = liar;
-  const writeRecords = (): void => {
-    if (!liar.isLying) return;
-    liar.writeRecord(world.clusters, random.between(0, world.shards - 1));
-    world.clock.after(forgedRecordMillis, writeRecords);
+/** The state of a database at a failure, for the trace. */
+function describeShards({ identity, shards }: MemoryDatabase): readonly string[] {
+  const entries = (key: string, value: unknown): unknown => {
+    if (key === 'signature') return undefined;
+    return value instanceof Map ? Object.fromEntries(value) : value;
   };
-  writeRecords();
-}
-
-/** Ends all faults, restarts every process with all types, and waits for convergence. */
-export async function heal(world: SimWorld): Promise<void> {
-  world.note('heal');
-  world.liar?.stop();
-  world.links.healAll();
-  world.recordLoss = 0;
-  world.recordDuplication = 0;
-  world.upgrade();
-  for (const [region, database] of world.databases) {
-    database.up = true;
-    database.faults = noCommitFaults;
-    world.clusters.cluster(region).restart();
-  }
-  for (const id of world.processIds()) {
-    const process = world.process(id);
-    process?.life.resume();
-    process?.crash();
-  }
-  for (let waited = 0; waited < healMillisMax; waited += healCheckMillis) {
-    await world.step(() => false, healCheckMillis);
-    if (isQuiet(databasesOf(world))) return;
-  }
-  throw new BrokenInvariant('the regions did not converge after all faults had ended');
-}
-
-/** INV-9, as clients see it: no acknowledged command is lost, and no rejected one is stored. */
-function checkHistory(world: SimWorld, history: readonly HistoryEntry[]): void {
-  for (const memory of databasesOf(world)) {
-    for (const entry of history) {
-      const copies = memory.mutations.get(entry.mutationId)?.size ?? 0;
-      const { region } = memory.identity;
-      if (entry.outcome === 'ok' && copies === 0)
-        throw new BrokenInvariant(`INV-9: ${region} lost ${entry.mutationId}`);
-      // A retry after the rejection may have succeeded without a response.
-      const isRefused = entry.outcome === 'fail' && !entry.isInDoubt && entry.acknowledged.length === 0;
-      if (isRefused && copies > 0) {
-        throw new BrokenInvariant(`${region} stores ${entry.mutationId}, which was rejected`);
-      }
-    }
-    checkCounters(memory, history);
-  }
-}
-
-/** Each stored command counts once, even if retries created several events. */
-function checkCounters(memory: MemoryDatabase, history: readonly HistoryEntry[]): void {
-  const expected = new Map<string, number>();
-  const deleted = new Set<string>();
-  for (const { mutationId, command } of history) {
-    if (command.entity.type !== 'likes' || !memory.mutations.has(mutationId)) continue;
-    const key = command.entity.id;
-    if (command.kind === 'delete') deleted.add(key);
-    for (const operation of command.operations) {
-      if (operation.field === 'count') expected.set(key, (expected.get(key) ?? 0) + Number(operation.by));
-    }
-  }
-  for (const [id, sum] of expected) {
-    if (deleted.has(id)) continue;
-    const row = [...memory.entities.values()].find(
-      ({ entity }) => entity.type === 'likes' && entity.id === id,
+  return shards.map(({ promised, cursors, actors, unapplied }, shard) => {
+    const stored = [...cursors.values()].map(
+      ({ actor, stored: seq, applied }) => `${actor}:${applied}/${seq}`,
     );
-    const value = parseJson(Buffer.from(row?.value ?? []).toString()) as { readonly count: number };
-    if (value.count !== sum) throw new BrokenInvariant(`likes/${id} counts ${value.count} instead of ${sum}`);
+    const waiting = [...unapplied.values()].slice(0, 3);
+    return `${identity.actor} shard ${shard}: epoch ${promised}, ${stored.sort().join(' ')} ${JSON.stringify({ actors, waiting }, entries)}`;
+  });
+}
+
+interface Run {
+  readonly world: SimWorld;
+  readonly swarm: Swarm;
+  readonly operator: Operator;
+  readonly history: ClientHistory;
+  readonly random: SeededRandom;
+}
+
+/** Advances time until the work has ended. */
+async function complete(world: SimWorld, work: Promise<void>, millisMax: number): Promise<void> {
+  let isDone = false;
+  work.then(() => (isDone = true), world.fail);
+  if (!(await world.step(() => isDone, millisMax))) throw new BrokenInvariant('a request did not end');
+}
+
+async function causeTrouble({ world, swarm, operator, history, random }: Run): Promise<void> {
+  const untilMillis = world.now + swarm.spanMillis;
+  const client = (id: number): Client => new Client(world, swarm, history, random.branch(`client ${id}`), id);
+  await Promise.all([
+    ...Array.from({ length: clients }, (_, id) => client(id).run(untilMillis)),
+    operator.doPlannedWork(),
+    causeFaults(world, random.branch('faults'), swarm.spanMillis),
+    causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
+    swarm.has('liar') && LyingRegion.lie(world, random.branch('liar'), untilMillis),
+  ]);
+}
+
+/** Waits until `whyNot` finds nothing. @throws BrokenInvariant with its last result */
+async function eventually(
+  world: SimWorld,
+  whyNot: () => Promise<string | undefined> | string | undefined,
+): Promise<void> {
+  const untilMillis = world.now + recoveryMillisMax;
+  for (let reason = await whyNot(); reason !== undefined; reason = await whyNot()) {
+    check(world.now < untilMillis, `long after the last fault, ${reason}`);
+    await world.pause(pollMillis);
   }
 }
 
-function countsOf(
-  world: SimWorld,
-  clientsOf: EventualClients,
-  { strong, groups }: { readonly strong: StrongClients; readonly groups: GroupClients },
-): Omit<SimulationCounts, 'writesAfterUnnoticedRestore'> {
-  const { history } = clientsOf;
-  const count = (name: CounterName): number => world.telemetry.counts.get(name) ?? 0;
-  const stats = [...world.databases.values()].map(({ stats: each }) => each);
-  const sum = (read: (each: (typeof stats)[number]) => number): number =>
-    stats.reduce((total, each) => total + read(each), 0);
-  return {
-    commands: history.length,
-    acknowledged: history.filter(({ outcome }) => outcome === 'ok').length,
-    faults: faultsPerRun,
-    missingRangesFetched: count('missing_ranges_fetched_total'),
-    pending: count('events_pending_total'),
-    quarantined: count('events_quarantined_total'),
-    eventsRedelivered: count('events_redelivered_total'),
-    crashedBeforeCommit: sum((each) => each.crashedBeforeCommit),
-    crashedAfterCommit: sum((each) => each.crashedAfterCommit),
-    unknownCommits: sum((each) => each.unknownCommits),
-    linkedCommits: sum((each) => each.linkedCommits),
-    ownershipMoves: count('shards_taken_over_total'),
-    fencedBatches: count('batches_fenced_total'),
-    conflicts: count('conflicts_total'),
-    duplicates: count('duplicate_events_total'),
-    rebuilds: count('rebuilds_total'),
-    escrowRequests: count('escrow_requests_total'),
-    electionsWon: count('elections_won_total'),
-    leadersReturned: world.telemetry.messages.get('a strong shard returned to its preferred leader') ?? 0,
-    strongAnswered: strong.history.filter(({ completed }) => completed !== Infinity).length,
-    groupsAnswered: groups.history.filter(({ outcome }) => outcome === 'ok').length,
-    groupsRead: groups.reads,
-    strongDiscarded: databasesOf(world).reduce(
-      (sum, { shards }) => sum + shards.reduce((of, { discarded: refused }) => of + refused.size, 0),
-      0,
-    ),
-    membersChanged: world.membersChanged,
-    ...world.guarantees.counts,
-    dependencyWaits: world.dependencyWaits,
-    clockRejections: clientsOf.clockRejections,
-    forgedEvents: world.liar?.counts.forgedEvents ?? 0,
-    falseClaims: world.liar?.counts.falseClaims ?? 0,
-    malformedMessages: world.liar?.counts.malformedMessages ?? 0,
-    databasesRestored: world.restored,
-    restoredInPairs: world.restoredInPairs,
+/** Liveness: every region serves, accepts writes, and sees them become stable; types can be moved. */
+async function recover(run: Run): Promise<void> {
+  const { world, swarm, operator } = run;
+  const isDeployed = swarm.has('deploys') || swarm.has('disputes');
+  const whyNotWell = async (): Promise<string | undefined> => {
+    if (isDeployed) await operator.finishDeploys('second');
+    const behind = world.regions.find((region) => isDeployed && world.releaseOf(region) !== 'second');
+    if (behind !== undefined) return `${behind} cannot take the last release`;
+    return (await operator.findProblem()) ?? whyNotQuiet(world.databases);
   };
+  await eventually(world, whyNotWell);
+  if (swarm.has('moves')) await finishMoves(run);
+  for (const region of world.regions) await probe(world, region);
+  await eventually(world, whyNotWell);
+}
+
+/** Moves one type to where it is not, which also ends a move that is half done. */
+async function finishMoves({ world, swarm, operator, random }: Run): Promise<void> {
+  const { type } = random.pick(swarm.entities.filter((one) => one.type !== 'stock' && one.type !== 'ticket'));
+  for (const to of ['strong', 'eventual'] as const)
+    await eventually(world, async () => {
+      const result = await operator.moveType(random.pick(world.regions), { type, to, isAbort: false });
+      const isDone = result !== undefined && !(result instanceof OperatingError) && result.isDone;
+      return isDone ? undefined : `${type} cannot be moved to ${to}`;
+    });
+}
+
+/** A strong and an eventual write succeed, on entities of their own, and become stable. */
+async function probe(world: SimWorld, region: string): Promise<void> {
+  for (const type of [accounts[0]!.type, 'likes']) {
+    const mutationId = world.mutationId(region);
+    const operations = [{ field: visitsField, op: 'increment', by: 1 }];
+    const command = {
+      entity: { type, id: probePrefix + region },
+      kind: 'update',
+      operations,
+      mutationId,
+    } as const;
+    await eventually(world, async () => {
+      const status = await request(world, region, async (service) => {
+        await service.submit(command, { maxWaitMillis: 1_000 });
+        return service.writeStatus(mutationId);
+      });
+      if (status instanceof OperatingError) return `${region} refuses a write of ${type}: ${status.message}`;
+      return status?.state === 'converged'
+        ? undefined
+        : `a write of ${type} in ${region} does not become stable`;
+    });
+  }
+}
+
+/** Safety: all regions equal a fresh replay of the log, which has what clients were promised. */
+async function checkEnd({ world, swarm, history }: Run): Promise<void> {
+  const { observer, databases } = world;
+  // States are computed again in the background after a revision.
+  await eventually(world, () => whyOutdated(databases));
+  checkConverged(databases);
+  check(!world.telemetry.counts.has('unexpected_errors_total'), 'a region has met an unexpected error');
+  const checks = new HistoryChecks(history, databases[0]!, observer);
+  checks.checkCommands();
+  if (observer.isForked || observer.hasLostDecisions) return;
+  checks.checkStrongReads();
+  if (!swarm.has('moves')) checks.checkLinearizable();
+  if (!swarm.has('feeds')) return;
+  checks.checkAnnounced();
+  await eventually(world, () => {
+    const missing = checks.unannounced();
+    return missing && `the feed has not announced ${missing}`;
+  });
 }

@@ -1,0 +1,225 @@
+import { checkPlace } from '@atoll/checkers/consistency/linearizability.js';
+import type { PlaceOperation } from '@atoll/checkers/consistency/single-place.js';
+import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
+import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
+import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import { entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { MutationRow } from '@atoll/engine/ports/event-log.js';
+import type { Command, CommandPart, FieldOperation, WriteOutcome } from '@atoll/engine/ports/service.js';
+import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { accounts, visitsField } from '../world/entity-types.js';
+import { check, storedEntities } from './commit-checks.js';
+import type { Observer } from './observer.js';
+
+/** A command, and what its client knows of it. */
+export interface SentCommand {
+  readonly command: Command;
+  readonly mutationId: string;
+  /** The owner that the client had read, if the command requires that version. */
+  readonly expectedOwner: string | null | undefined;
+  readonly invokedMillis: number;
+  readonly acknowledgements: { readonly outcome: WriteOutcome; readonly atMillis: number }[];
+  /** An attempt had an unknown outcome: the command may be stored, even if a later attempt was refused. */
+  isInDoubt: boolean;
+}
+
+/** What all clients of a run have seen. */
+export interface ClientHistory {
+  readonly commands: SentCommand[];
+  readonly strongReads: {
+    readonly entity: EntityRef;
+    readonly value: JsonObject | undefined;
+    readonly invokedMillis: number;
+    readonly completedMillis: number;
+  }[];
+  /** Dots that the feed has announced. */
+  readonly announced: Set<string>;
+}
+
+/** Ids of entities that only the checks write. */
+export const probePrefix = 'probe:';
+
+const counterFields = [visitsField, 'count', 'coins', 'units', 'held', 'left', 'seats'];
+
+const partsOf = (command: Command): readonly CommandPart[] => [command, ...(command.also ?? [])];
+
+/** The operations of a command on one field. */
+function operationsOn({ command }: SentCommand, entity: EntityRef, field: string): readonly FieldOperation[] {
+  const parts = partsOf(command).filter((part) => entityKey(part.entity) === entityKey(entity));
+  return parts.flatMap(({ operations }) => operations.filter((operation) => operation.field === field));
+}
+
+function amountOf(sent: SentCommand, entity: EntityRef, field: string): number {
+  const signs: Readonly<Record<string, number>> = { increment: 1, spend: -1 };
+  return sum(operationsOn(sent, entity, field).map(({ op, by }) => (signs[op] ?? 0) * Number(by)));
+}
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
+
+/** Compares what clients have seen with one database, after all databases have become equal. */
+export class HistoryChecks {
+  constructor(
+    private readonly history: ClientHistory,
+    private readonly database: MemoryDatabase,
+    private readonly observer: Observer,
+  ) {}
+
+  /** INV-9: each command that a surviving database has confirmed has taken effect once, and no refused one has. */
+  checkCommands(): void {
+    for (const sent of this.history.commands) {
+      const { command, mutationId, acknowledgements, isInDoubt } = sent;
+      const records = this.recordsOf(sent);
+      const parts = new Set(records.map(({ groupIndex }) => groupIndex)).size;
+      check(parts > 0 || !this.mustCount(sent), `INV-9: ${mutationId} was acknowledged, and is lost`);
+      check(
+        parts === 0 || isInDoubt || acknowledgements.length > 0,
+        `${mutationId} was refused, and is stored`,
+      );
+      check(
+        parts === 0 || parts === partsOf(command).length,
+        `INV-11: ${parts} parts of ${mutationId} count`,
+      );
+    }
+    for (const { entity, type, state } of storedEntities(this.database)) {
+      if (this.wasDeleted(entity) || entity.id.startsWith(probePrefix)) continue;
+      const value = entityValue(type, state);
+      for (const [field, { policy }] of type.fields) {
+        if (!counterFields.includes(field)) continue;
+        const shown = value?.[field] ?? 0;
+        if (!isBoundedCounter(policy)) this.checkCounter(entity, field, Number(shown), new Set());
+        else if (state.fields.has(field)) {
+          const { value: free, reserved = 0 } = shown as {
+            readonly value: number;
+            readonly reserved?: number;
+          };
+          const { discarded } = (state.fields.get(field) as Escrow).revocations;
+          this.checkCounter(entity, field, free + reserved, new Set([...discarded].map(dotKey)));
+        }
+      }
+    }
+  }
+
+  /**
+   * INV-12: sales count as clients saw them. A revocation of escrow may undo only a command that no surviving database has
+   * acknowledged. So the bounds of the counter hold for the clients too.
+   */
+  private checkCounter(entity: EntityRef, field: string, value: number, revoked: ReadonlySet<string>): void {
+    let [least, most] = [0, 0];
+    for (const sent of this.history.commands) {
+      const records = this.recordsOf(sent);
+      if (records.length === 0) continue;
+      const amount = amountOf(sent, entity, field);
+      const mayBeUndone = !this.mustCount(sent) && records.some(({ dot }) => revoked.has(dotKey(dot)));
+      least += mayBeUndone ? Math.min(amount, 0) : amount;
+      most += mayBeUndone ? Math.max(amount, 0) : amount;
+    }
+    check(
+      least <= value && value <= most,
+      `INV-9: ${field} of ${entityKey(entity)} is ${value}, and the commands of clients give ${least} to ${most}`,
+    );
+  }
+
+  /** INV-11: a strong read includes every command that was acknowledged before it, and none that was sent after it. */
+  checkStrongReads(): void {
+    for (const { entity, value, invokedMillis, completedMillis } of this.history.strongReads) {
+      if (this.wasDeleted(entity)) continue;
+      const visits = (isIncluded: (sent: SentCommand) => boolean): number =>
+        sum(this.history.commands.filter(isIncluded).map((sent) => amountOf(sent, entity, visitsField)));
+      const least = visits((sent) => this.acknowledgedMillis(sent) < invokedMillis);
+      const most = visits((sent) => sent.invokedMillis <= completedMillis);
+      const shown = Number(value?.[visitsField] ?? 0);
+      check(
+        least <= shown && shown <= most,
+        `INV-11: a strong read of ${entityKey(entity)} at ${invokedMillis} showed ${shown}, not ${least} to ${most}`,
+      );
+    }
+  }
+
+  /** INV-11: the owner of each account is a linearizable register. Only for a run in which the type stays strong. */
+  checkLinearizable(): void {
+    const nanoseconds = (millis: number): bigint => BigInt(Math.round(millis * 1e6));
+    for (const entity of accounts) {
+      const reads = this.history.strongReads
+        .filter((read) => entityKey(read.entity) === entityKey(entity))
+        .map(({ value, invokedMillis, completedMillis }): PlaceOperation => ({
+          kind: 'read',
+          process: 0,
+          input: null,
+          output: value?.['owner'] ?? null,
+          unknown: false,
+          invoked: nanoseconds(invokedMillis),
+          completed: nanoseconds(completedMillis),
+        }));
+      const writes = this.history.commands.flatMap((sent): readonly PlaceOperation[] => {
+        const value = operationsOn(sent, entity, 'owner').at(-1)?.['value'];
+        if (value === undefined || this.recordsOf(sent).length === 0) return [];
+        const expected = sent.expectedOwner;
+        const completedMillis = this.acknowledgedMillis(sent);
+        const unknown = completedMillis === Infinity;
+        return [
+          {
+            kind: expected === undefined ? 'write' : 'cas',
+            process: 0,
+            input: expected === undefined ? value : { expected, value },
+            output: expected === undefined ? null : true,
+            unknown,
+            invoked: nanoseconds(sent.invokedMillis),
+            completed: unknown ? undefined : nanoseconds(completedMillis),
+          },
+        ];
+      });
+      const result = checkPlace({ model: 'register', operations: [...reads, ...writes] });
+      check(result === 'linearizable', `INV-11: the history of ${entityKey(entity)} is ${result}`);
+    }
+  }
+
+  /** The first command that has changed an entity, and of which the feed has announced no copy. */
+  unannounced(): string | undefined {
+    const isAnnounced = ({ dot, shard }: MutationRow): boolean =>
+      this.history.announced.has(formatDot(dot, shard));
+    return this.history.commands.find(
+      (sent) =>
+        this.mustCount(sent) &&
+        sent.acknowledgements.every(({ outcome }) => outcome.changed) &&
+        !this.recordsOf(sent).some(isAnnounced),
+    )?.mutationId;
+  }
+
+  /** INV-11: the feed announces no discarded event. */
+  checkAnnounced(): void {
+    for (const [shard, { discarded }] of this.database.shards.entries())
+      for (const { dot } of discarded.values())
+        check(
+          !this.history.announced.has(formatDot(dot, shard)) || this.observer.lostDatabases > 1,
+          `INV-11: the feed announced the discarded ${formatDot(dot, shard)}`,
+        );
+  }
+
+  private recordsOf({ mutationId }: SentCommand): readonly MutationRow[] {
+    return [...(this.database.mutations.get(mutationId)?.values() ?? [])];
+  }
+
+  private mustCount(sent: SentCommand): boolean {
+    return this.acknowledgedMillis(sent) < Infinity;
+  }
+
+  /** The first acknowledgement of an event that has survived. Infinity without one. */
+  private acknowledgedMillis({ acknowledgements }: SentCommand): number {
+    const { lost, lostDatabases } = this.observer;
+    const hasSurvived = ({ outcome: { dot, shard, epoch } }: (typeof acknowledgements)[number]): boolean => {
+      // PROTOCOL §9: an event that had seen a lost event of its entity is discarded. That takes the loss of two databases.
+      const hasLostCause =
+        lostDatabases > 1 && epoch === undefined && this.database.shard(shard).discarded.has(dotKey(dot));
+      return !lost.has(formatDot(dot, shard)) && !hasLostCause;
+    };
+    return acknowledgements.find(hasSurvived)?.atMillis ?? Infinity;
+  }
+
+  private wasDeleted(entity: EntityRef): boolean {
+    return this.history.commands.some(
+      ({ command }) => command.kind === 'delete' && entityKey(command.entity) === entityKey(entity),
+    );
+  }
+}

@@ -1,0 +1,238 @@
+import { dotKey, formatDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { driftMillisMax } from '@atoll/core/clocks/hybrid-timestamp.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { isLogEntity } from '@atoll/core/consensus/records.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { unpackEvents } from '@atoll/core/events/event-pack.js';
+import type { Acks } from '@atoll/core/sessions/acks.js';
+import type { Level } from '@atoll/core/sessions/level.js';
+import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
+import type { Ack } from '@atoll/engine/ports/peers.js';
+import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
+import { isAwaited } from '@atoll/engine/shard/unapplied-seqs.js';
+import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { SimWorld } from '../world/sim-world.js';
+import { CausalOracle } from './causal-oracle.js';
+import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
+import { checkGroups } from './group-checks.js';
+import { GuaranteeChecks } from './guarantee-checks.js';
+import { StrongChecks } from './strong-checks.js';
+
+/** Sees every commit and every response of a run, and checks the invariants at once. */
+export class Observer {
+  readonly oracle = new CausalOracle((name) => this.lost.has(name));
+  /** Events that no other database stored when theirs was lost, by `formatDot`. Some return from Kafka, or were on their way. */
+  readonly lost = new Set<string>();
+  lostDatabases = 0;
+  /** A decided strong event is among the lost ones: a majority of the members has lost its database. */
+  hasLostDecisions = false;
+  /**
+   * A restored database has continued under its actor, because nothing that it could ask knew of the loss (PROTOCOL §9). From
+   * then on only the checks at the end of the run apply.
+   */
+  isForked = false;
+  private readonly commits = new CommitChecks();
+  private readonly strong: StrongChecks;
+  private readonly guarantees: GuaranteeChecks;
+  /**
+   * Events that were ever quarantined or undecided in a region. They do not delay events that depend on them (PROTOCOL §7); a
+   * causal reader of the effect waits for them instead, which `checkSession` checks.
+   */
+  private readonly unawaited = new Set<string>();
+  private readonly storedBefore = new Map<string, number>();
+  /** Restored databases that lack commits, with their actor, and whether their Kafka showed that at the time. */
+  private readonly restored = new Map<
+    MemoryDatabase,
+    { readonly actor: string; readonly wasShown: boolean }
+  >();
+
+  constructor(private readonly world: SimWorld) {
+    const storedIn = this.storedIn.bind(this);
+    const isLost = (shard: number, dot: Dot): boolean => this.lost.has(formatDot(dot, shard));
+    this.strong = new StrongChecks(world.regions, { storedIn, isLost });
+    this.guarantees = new GuaranteeChecks(world, { storedIn, isLost });
+  }
+
+  /** Fails the run, unless a fork has ended the promises. */
+  promiseBroken(error: unknown): void {
+    if (!this.isForked || !(error instanceof BrokenInvariant)) this.world.fail(error);
+  }
+
+  committed(memory: MemoryDatabase, parts: readonly ShardCommit[]): void {
+    const { world } = this;
+    for (const { shard, events } of parts) {
+      const dots = events.map(({ event }) => dotKey(event.dot)).join(' ');
+      world.note(`commit in ${memory.identity.region}: ${shard} ${dots}`);
+    }
+    if (this.isForked) return;
+    this.check(() => {
+      for (const part of parts) {
+        this.commits.check(memory, part);
+        if (!this.hasLostDecisions) this.strong.check(memory, part);
+        checkGroups(memory, part);
+        for (const { event } of part.events) this.eventStored(memory, event);
+        if (part.unapplied.some(({ waitsForShard }) => waitsForShard !== undefined))
+          world.tally('wait for a dependency');
+      }
+      this.checkCauses(memory, parts);
+    });
+  }
+
+  ackSent(region: string, ack: Ack): void {
+    this.check(() => this.guarantees.checkAck(region, ack));
+  }
+
+  acknowledged(
+    region: string,
+    entity: EntityRef,
+    asked: { readonly outcome: WriteOutcome; readonly acks: Acks },
+  ): void {
+    this.world.tally(asked.outcome.epoch === undefined ? 'eventual write' : 'strong write');
+    if (asked.acks !== 'local') this.world.tally('write with acks');
+    if (asked.outcome.also) this.world.tally('atomic group');
+    this.check(() => this.guarantees.checkWrite(region, entity, asked));
+  }
+
+  wasRead(
+    region: string,
+    read: ReadOutcome,
+    asked: { readonly level: Level; readonly atMillis: number },
+  ): void {
+    this.check(() => this.guarantees.checkRead(region, read, asked));
+  }
+
+  /**
+   * INV-10: a session never reads or writes on a state without its own writes and earlier reads, in any
+   * region. This covers read-your-writes, monotonic reads, monotonic writes and writes-follow-reads.
+   */
+  checkSession(
+    past: ReadonlySet<string>,
+    entity: EntityRef,
+    seen: VersionVector,
+    what: 'read' | 'wrote',
+  ): void {
+    const missing = this.oracle.missingFrom(past, entity, seen);
+    if (missing !== undefined)
+      this.promiseBroken(
+        new BrokenInvariant(
+          `INV-10: a session saw ${missing} of ${entityKey(entity)}, then ${what} without it`,
+        ),
+      );
+  }
+
+  /** Notes what is lost with a database. */
+  volumeReplaced(before: MemoryDatabase, next: MemoryDatabase): void {
+    const { region, actor } = next.identity;
+    const { databases } = this.world;
+    this.lostDatabases += 1;
+    let lacksCommits = before.identity.actor !== actor;
+    for (const [shard, table] of before.shards.entries()) {
+      lacksCommits ||= table.batch !== next.shard(shard).batch;
+      for (const [of, records] of table.events) {
+        this.storedBefore.set(
+          `${region} ${shard} ${of}`,
+          Math.max(records.length, this.storedIn(region, shard, of)),
+        );
+        for (const record of records) {
+          if (
+            databases.some((one) => one.shard(shard).events.get(of)?.[record.seq - 1]?.hash === record.hash)
+          )
+            continue;
+          this.lost.add(formatDot(record, shard));
+          const isApplied = !table.unapplied.has(dotKey(record)) && !table.discarded.has(dotKey(record));
+          this.hasLostDecisions ||= isApplied && readEvent(record.bytes).epoch !== undefined;
+          this.world.tally('event lost with its database');
+        }
+      }
+    }
+    const isNew = !next.isConfirmed && next.renewals === 0;
+    if (!isNew && (lacksCommits || this.restored.has(before)))
+      this.restored.set(next, { actor, wasShown: this.isLossInKafka(next) });
+  }
+
+  /** PROTOCOL §9: a restored database never continues under its actor while its own Kafka has a later event of it. */
+  databaseConfirmed(region: string): void {
+    const { memory } = this.world.database(region);
+    const restore = this.restored.get(memory);
+    if (restore?.actor !== memory.identity.actor || !memory.isServerChecked) return;
+    this.restored.delete(memory);
+    if (restore.wasShown && this.isLossInKafka(memory))
+      this.promiseBroken(
+        new BrokenInvariant(
+          `§9: ${region} continues as ${restore.actor}, although its Kafka has events that its database lacks`,
+        ),
+      );
+    this.world.note(`${region} has not noticed its restore`);
+    this.world.tally('restore unnoticed');
+    this.isForked = true;
+  }
+
+  /** Whether the database of a region lacks commits, and has not continued or joined since. */
+  wasRestored(region: string): boolean {
+    const { memory } = this.world.database(region);
+    return this.restored.get(memory)?.actor === memory.identity.actor;
+  }
+
+  private isLossInKafka(memory: MemoryDatabase): boolean {
+    const { region, actor } = memory.identity;
+    return this.world.clusters
+      .cluster(region)
+      .partitionsOf(region)
+      .some(({ shard, records }) => {
+        const bytes = unpackEvents(records.at(-1)?.value ?? new Uint8Array())?.at(-1);
+        const dot = bytes && bytes.length > 0 ? readEvent(bytes).dot : undefined;
+        // The lying region writes records too.
+        return (
+          dot?.actor === actor &&
+          dot.seq > memory.shard(shard).lastSeq &&
+          dot.seq <= this.storedIn(region, shard, actor)
+        );
+      });
+  }
+
+  /** How far a region has ever stored a stream: before a restore, it may have stored more than now. */
+  private storedIn(region: string, shard: number, actor: string): number {
+    const now = this.world.database(region).memory.shard(shard).cursors.get(actor)?.stored ?? 0;
+    return Math.max(now, this.storedBefore.get(`${region} ${shard} ${actor}`) ?? 0);
+  }
+
+  private check(checks: () => void): void {
+    try {
+      checks();
+    } catch (error) {
+      this.promiseBroken(error);
+    }
+  }
+
+  private eventStored({ identity }: MemoryDatabase, event: Event): void {
+    const { entity, dot, shard, mutation, time } = event;
+    if (dot.actor !== identity.actor) return;
+    // PROTOCOL §10: also if the wall clock of the process is wrong.
+    const aheadMillis = time.wallMillis - this.world.clock.wallMillis();
+    if (Math.abs(aheadMillis) > driftMillisMax)
+      throw new BrokenInvariant(`§10: ${dotKey(dot)} is stamped ${aheadMillis} ms ahead of the time`);
+    if (isLogEntity(entity)) return;
+    this.oracle.addEvent({ name: formatDot(dot, shard), entity, dot, mutationId: mutation.id });
+    // A strong event is visible only when it is decided.
+    if (event.epoch === undefined) this.guarantees.eventCreated(entity, { shard, dot });
+  }
+
+  /** INV-6: no region shows an event before the events that it depends on. */
+  private checkCauses(memory: MemoryDatabase, parts: readonly ShardCommit[]): void {
+    const { region } = memory.identity;
+    const fresh = parts.flatMap(({ shard, unapplied, entities }) => {
+      for (const row of unapplied)
+        if (!isAwaited(row)) this.unawaited.add(`${region} ${formatDot(row.dot, shard)}`);
+      return entities.flatMap((row) => this.oracle.recordShown(region, row.entity, seenOf(row.state)));
+    });
+    for (const effect of fresh) {
+      const cause = this.oracle.missingCause(region, effect, ({ name }) =>
+        this.unawaited.has(`${region} ${name}`),
+      );
+      if (cause !== undefined)
+        throw new BrokenInvariant(
+          `INV-6: ${region} shows ${effect.name} before ${cause}, on which it depends`,
+        );
+    }
+  }
+}

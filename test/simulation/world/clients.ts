@@ -1,0 +1,246 @@
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { dotKey } from '@atoll/core/clocks/dot.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { Acks } from '@atoll/core/sessions/acks.js';
+import type { Level } from '@atoll/core/sessions/level.js';
+import {
+  AcksIncomplete,
+  type Command,
+  type CommandPart,
+  type RegionService,
+  type WriteOutcome,
+} from '@atoll/engine/ports/service.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { BrokenInvariant } from '../checks/commit-checks.js';
+import type { ClientHistory, SentCommand } from '../checks/history-checks.js';
+import { accounts, drawOperations, vault } from './entity-types.js';
+import type { SimWorld } from './sim-world.js';
+import type { Swarm } from './swarm.js';
+
+/** After this time a client gives up, and the outcome of its request is unknown to it. */
+const clientTimeoutMillis = 1_500;
+const maxWaitMillis = 800;
+const triesMax = 4;
+
+/** Sends one request to any process of a region, as its API server would. `undefined`: no response. */
+export function request<T>(
+  world: SimWorld,
+  region: string,
+  send: (service: RegionService) => Promise<T>,
+): Promise<T | OperatingError | undefined> {
+  const process = world.anyProcess(region);
+  if (!process) return Promise.resolve(undefined);
+  const admitted = async (): Promise<T> => {
+    const refusal = process.engine.notServing();
+    if (refusal) throw refusal;
+    return send(process.service);
+  };
+  return world.respond(process.call(admitted), clientTimeoutMillis);
+}
+
+/** One client. It uses the features of its run on the entities that all clients share, and records the responses. */
+export class Client {
+  private region: string;
+  private session: string | undefined;
+  private readonly isCausal: boolean;
+  /** By entity: the version of the last response, and the owner if that was a strong read. */
+  private readonly known = new Map<
+    string,
+    { readonly seen: VersionVector; readonly owner?: string | null }
+  >();
+
+  constructor(
+    private readonly world: SimWorld,
+    private readonly swarm: Swarm,
+    private readonly history: ClientHistory,
+    private readonly random: SeededRandom,
+    private readonly id: number,
+  ) {
+    this.region = world.regions[id % world.regions.length]!;
+    this.isCausal = swarm.has('causal') && random.chance(0.6);
+  }
+
+  async run(untilMillis: number): Promise<void> {
+    const { world, random, swarm } = this;
+    for (let step = 0; world.now < untilMillis; step += 1) {
+      await world.pause(random.between(5, random.chance(0.75) ? 60 : swarm.spanMillis / 12));
+      if (random.chance(this.isCausal ? 0.2 : 0.05)) this.region = random.pick(world.regions);
+      if (random.chance(0.3)) await this.read(random.pick(swarm.entities));
+      else if (swarm.has('groups') && random.chance(0.25))
+        await (random.chance(0.7) ? this.transfer() : this.readAccounts());
+      else await this.change(random.pick(swarm.entities), `${this.id}.${step}`);
+    }
+  }
+
+  private change(entity: EntityRef, unique: string): Promise<void> {
+    const { world, random, swarm } = this;
+    // The other entities are never deleted, so their counters have an exact value.
+    if (swarm.has('deletes') && entity.id === 'b' && random.chance(0.15))
+      return this.submit({ entity, kind: 'delete', operations: [] });
+    const operations = drawOperations(
+      { type: entity.type, release: world.releaseOf(this.region) },
+      random,
+      unique,
+    );
+    const known = this.known.get(entityKey(entity));
+    const part: CommandPart = { entity, kind: 'update', operations };
+    if (known?.owner !== undefined && random.chance(0.5))
+      return this.submit({ ...part, ifMatch: [known.seen] }, known.owner);
+    return this.submit(known && entity.type === 'slot' ? { ...part, observed: known.seen } : part);
+  }
+
+  /** Moves coins between two or three entities with the same partition key. */
+  private transfer(): Promise<void> {
+    const { random } = this;
+    const from = random.pick(accounts);
+    const others = [...accounts, ...(this.world.releaseOf(this.region) === 'first' ? [] : [vault])];
+    const receivers = [...new Set([1, 2].map(() => random.pick(others.filter((one) => one !== from))))];
+    const by = random.between(1, 9);
+    const add = (entity: EntityRef, coins: number): CommandPart => ({
+      entity,
+      kind: 'update',
+      operations: [{ field: 'coins', op: 'increment', by: coins }],
+    });
+    return this.submit({ ...add(from, -by * receivers.length), also: receivers.map((to) => add(to, by)) });
+  }
+
+  private async submit(change: Command, expectedOwner?: string | null): Promise<void> {
+    const { world, random, swarm } = this;
+    const session = this.isCausal || (swarm.has('sessions') && random.chance(0.6)) ? this.session : undefined;
+    const mutationId = world.mutationId(this.region);
+    const sent: SentCommand = {
+      command: {
+        ...change,
+        mutationId,
+        ...(session !== undefined && { session }),
+        ...(this.isCausal && { consistency: 'causal' }),
+      },
+      mutationId,
+      expectedOwner,
+      invokedMillis: world.now,
+      acknowledgements: [],
+      isInDoubt: false,
+    };
+    const acks =
+      swarm.has('levels') && random.chance(0.35) ? random.pick(['1', 'majority', 'all'] as const) : undefined;
+    const past = session === undefined ? new Set<string>() : world.observer.oracle.pastOf(this.id);
+    if (this.isCausal) world.observer.oracle.commandSent(mutationId, past);
+    this.history.commands.push(sent);
+    let region = this.region;
+    for (let tries = 1; tries <= triesMax; tries += 1) {
+      const isOver = await this.attempt(region, sent, { acks, past });
+      // A response can be lost on its way, so a client also repeats commands that have succeeded.
+      if (isOver && !random.chance(0.15)) return;
+      await world.pause(random.between(5, 200));
+      if (random.chance(0.6)) region = random.pick(world.regions);
+    }
+  }
+
+  /** @returns whether the outcome is final */
+  private async attempt(
+    region: string,
+    sent: SentCommand,
+    { acks, past }: { readonly acks: Acks | undefined; readonly past: ReadonlySet<string> },
+  ): Promise<boolean> {
+    const { world } = this;
+    const { command, mutationId } = sent;
+    const { entity } = command;
+    const response = await request(world, region, (service) =>
+      service.submit(command, { maxWaitMillis, acks }),
+    );
+    const acknowledge = (outcome: WriteOutcome, confirmedAs: Acks | undefined): void => {
+      const { dot, shard, replayed, confirmed } = outcome;
+      world.note(
+        `ok in ${region}: ${mutationId} ${entityKey(entity)} ${shard} ${dotKey(dot)} ${replayed ? 'replayed' : 'new'} ${confirmed.join()}`,
+      );
+      world.observer.acknowledged(region, entity, { outcome, acks: confirmedAs ?? 'local' });
+      sent.acknowledgements.push({ outcome, atMillis: world.now });
+    };
+    if (response instanceof AcksIncomplete) acknowledge(response.outcome, 'local');
+    if (response === undefined || response instanceof OperatingError) {
+      this.refused(`${mutationId} in ${region}`, response);
+      // A change that a revocation has discarded is stored too.
+      sent.isInDoubt ||= response === undefined || response.retryable || response.code === 'escrow_revoked';
+      return response?.retryable === false;
+    }
+    acknowledge(response, acks);
+    this.received(past, { entity, seen: response.seen, session: response.session }, 'wrote');
+    return true;
+  }
+
+  private async read(entity: EntityRef): Promise<void> {
+    const { world, region } = this;
+    const level = this.drawLevel();
+    const session = level.kind === 'eventual' ? undefined : this.session;
+    const past = session === undefined ? new Set<string>() : world.observer.oracle.pastOf(this.id);
+    const invokedMillis = world.now;
+    const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
+    const read = await request(world, region, (service) => service.read(entity, options));
+    if (read === undefined || read instanceof OperatingError)
+      return this.refused(`${level.kind} read in ${region}`, read);
+    world.tally(`${level.kind} read`);
+    world.observer.wasRead(region, read, { level, atMillis: invokedMillis });
+    this.received(past, read, 'read');
+    if (level.kind !== 'strong') return;
+    this.history.strongReads.push({ entity, value: read.value, invokedMillis, completedMillis: world.now });
+    if (entity.type === 'account')
+      this.known.set(entityKey(entity), {
+        seen: read.seen,
+        owner: (read.value?.['owner'] ?? null) as string | null,
+      });
+  }
+
+  private drawLevel(): Level {
+    const { random, swarm } = this;
+    if ((swarm.has('strong') || swarm.has('moves')) && random.chance(0.35)) return { kind: 'strong' };
+    if (this.isCausal) return { kind: 'causal' };
+    if (swarm.has('levels') && random.chance(0.3)) return { kind: 'quorum' };
+    if (swarm.has('levels') && random.chance(0.4)) {
+      const maxMillis = random.pick([60, 200, 400, 1_000]);
+      return { kind: 'bounded', maxMillis, otherwise: random.pick(['fetch', 'redirect', 'refuse'] as const) };
+    }
+    return swarm.has('sessions') && this.session !== undefined ? { kind: 'session' } : { kind: 'eventual' };
+  }
+
+  /** A read of several entities shows an atomic change completely or not at all. */
+  private async readAccounts(): Promise<void> {
+    const { world, region } = this;
+    const level: Level = { kind: this.random.pick(['eventual', 'strong'] as const) };
+    const reads = await request(world, region, (service) => {
+      const entities =
+        this.swarm.has('deploys') || this.swarm.has('disputes') ? [...accounts, vault] : accounts;
+      return service.readMany(entities, { level, maxWaitMillis });
+    });
+    if (reads === undefined || reads instanceof OperatingError) return;
+    world.tally('read of a group');
+    const sum = reads.reduce((total, { value }) => total + Number(value?.['coins'] ?? 0), 0);
+    if (sum !== 0)
+      world.observer.promiseBroken(
+        new BrokenInvariant(`INV-11: ${region} shows a part of a change: the sum is ${sum}`),
+      );
+  }
+
+  private received(
+    past: ReadonlySet<string>,
+    {
+      entity,
+      seen,
+      session,
+    }: { readonly entity: EntityRef; readonly seen: VersionVector; readonly session: string },
+    what: 'read' | 'wrote',
+  ): void {
+    const { observer } = this.world;
+    observer.checkSession(past, entity, seen, what);
+    observer.oracle.responseReceived(this.id, past, { entity, seen, causal: this.isCausal });
+    this.session = session;
+    this.known.set(entityKey(entity), { seen });
+  }
+
+  private refused(what: string, refusal: OperatingError | undefined): void {
+    const code = refusal?.code ?? 'no response';
+    this.world.note(`refused: ${what}: ${code}`);
+    this.world.tally(code);
+    if (code === 'session_lost_writes') this.session = refusal?.members['session'] as string;
+  }
+}

@@ -1,0 +1,42 @@
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { toRefusal, type SimWorld } from './sim-world.js';
+
+/** A consumer of the change feed. It moves between regions, and resumes from the last position that it has received. */
+export class FeedFollower {
+  private position: string | undefined;
+
+  /** @param announced receives the dot of each notice */
+  constructor(
+    private readonly world: SimWorld,
+    private readonly random: SeededRandom,
+    private readonly announced: Set<string>,
+  ) {}
+
+  /** Resolves when the feed has a position, before any client writes. */
+  async start(): Promise<void> {
+    this.run().catch(this.world.fail);
+    await this.world.step(() => this.position !== undefined, 10_000);
+  }
+
+  private async run(): Promise<void> {
+    const { world, random } = this;
+    for (;;) {
+      const process = world.anyProcess(random.pick(world.regions));
+      const query = this.position === undefined ? {} : { after: this.position };
+      let isCurrent = true;
+      const feed =
+        process && !process.life.isPaused && !process.engine.notServing()
+          ? process.service.changes(query, async ({ dot, position }) => {
+              if (!isCurrent) return;
+              this.announced.add(dot);
+              this.position = position;
+            })
+          : undefined;
+      feed?.started.then((position) => (this.position ??= position), toRefusal).catch(world.fail);
+      feed?.ended.catch(toRefusal).catch(world.fail);
+      await world.pause(random.between(100, 1_500));
+      isCurrent = false;
+      feed?.stop();
+    }
+  }
+}

@@ -1,0 +1,304 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
+import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { JoinStatement, ServiceStatus, TypeMove } from '@atoll/engine/ports/service.js';
+import type { OperatorStep } from '@atoll/engine/ports/unfinished-operation.js';
+import type { Region } from '@atoll/engine/region/build-region.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { Release } from './entity-types.js';
+import type { SimProcess } from './sim-process.js';
+import type { SimWorld } from './sim-world.js';
+import type { Feature, Swarm } from './swarm.js';
+
+const commandMillisMax = 25_000;
+const statusMillisMax = 3_000;
+const waitMillis = 1_200;
+
+/**
+ * A person with the command line and the runbooks, who makes true statements only. Like a person, the operator is interrupted,
+ * and remembers no half-finished work: only the status tells what is left to do.
+ */
+export class Operator {
+  /** Regions that the operator does not expect back with their data. */
+  private readonly givenUp = new Map<string, { readonly isDestroyed: boolean }>();
+  private isEndingFork = false;
+  /** The only region that may get the rival release. */
+  private readonly rivalRegion: string;
+
+  constructor(
+    private readonly world: SimWorld,
+    private readonly random: SeededRandom,
+    private readonly swarm: Swarm,
+  ) {
+    this.rivalRegion = random.pick(world.regions);
+  }
+
+  isDestroyed(region: string): boolean {
+    return this.givenUp.get(region)?.isDestroyed === true;
+  }
+
+  /**
+   * Runbooks "A region is lost" and "Replace a region that is destroyed", until the region is back after `forMillis`. The
+   * operator takes their steps in any order, because the product must refuse a step that comes too early.
+   */
+  async giveUp(
+    region: string,
+    { isDestroyed, forMillis }: { readonly isDestroyed: boolean; readonly forMillis: number },
+  ): Promise<void> {
+    const { world } = this;
+    const random = this.random.branch(`give up ${region}`);
+    const entry = { isDestroyed };
+    this.givenUp.set(region, entry);
+    const removes = !isDestroyed || random.chance(0.6);
+    const revokes = isDestroyed && random.chance(0.8);
+    const successor = random.pick(world.others(region));
+    const isBack = world.pause(forMillis).then(() => {
+      if (this.givenUp.get(region) === entry) this.givenUp.delete(region);
+    });
+    for (
+      await world.pause(300);
+      this.givenUp.get(region) === entry;
+      await world.pause(random.between(100, 700))
+    ) {
+      if (removes) void this.remove(region, random.pick(world.others(region)));
+      if (revokes && random.chance(0.5))
+        void this.run(successor, `escrow revoke --from ${region}`, ({ process }) =>
+          process.revokeEscrow(region, true),
+        );
+    }
+    await isBack;
+  }
+
+  /** Planned work over the time of the clients: deploys, moves of types, changes of members, handovers. */
+  async doPlannedWork(): Promise<void> {
+    const { world, swarm } = this;
+    const work: Partial<Record<Feature, (random: SeededRandom, region: string) => Promise<unknown>>> = {
+      deploys: (random, region) => world.deploy(region, random.chance(0.8) ? 'second' : 'first'),
+      disputes: (random, region) => this.deployRivals(random, region),
+      moves: (random, region) =>
+        this.moveType(region, {
+          type: random.pick(swarm.entities).type,
+          to: random.pick(['strong', 'eventual'] as const),
+          isAbort: random.chance(0.15),
+        }),
+      members: (random, region) => this.changeMembers(random, region),
+      handovers: (random, region) => {
+        const [shard, to, force] = [
+          random.between(0, world.shards - 1),
+          random.pick(world.regions),
+          random.chance(0.5),
+        ];
+        return this.run(region, `leader of ${shard} to ${to}`, ({ process }) =>
+          process.handover(shard, to, force),
+        );
+      },
+    };
+    const repeat = (feature: Feature): readonly Promise<void>[] =>
+      Array.from({ length: feature === 'moves' ? 8 : feature === 'disputes' ? 1 : 4 }, async (_, at) => {
+        const random = this.random.branch(`${feature} ${at}`);
+        await world.pause(random.fraction() * swarm.spanMillis * (feature === 'disputes' ? 0.6 : 1));
+        await work[feature]?.(random, random.pick(world.regions));
+      });
+    await Promise.all(swarm.features.filter((feature) => work[feature]).flatMap(repeat));
+  }
+
+  /** Two teams release the same field with different policies, often without noticing each other at first. */
+  private async deployRivals(random: SeededRandom, region: string): Promise<void> {
+    const { world, rivalRegion } = this;
+    const reconnect = world.links.separate(rivalRegion, random.chance(0.7) ? world.others(rivalRegion) : []);
+    const other = region === rivalRegion ? random.pick(world.others(region)) : region;
+    await Promise.all([world.deploy(rivalRegion, 'rival'), world.deploy(other, 'second')]);
+    await world.pause(random.between(1_000, 4_000));
+    reconnect();
+  }
+
+  moveType(region: string, { type, to, isAbort }: Omit<TypeMove, 'dryRun'>) {
+    return this.run(region, `type ${type} to ${to}${isAbort ? ', aborted' : ''}`, ({ process }) =>
+      process.moveType({ type, to, isAbort, dryRun: false }, { maxWaitMillis: waitMillis }),
+    );
+  }
+
+  private changeMembers(random: SeededRandom, from: string): Promise<unknown> {
+    const region = random.pick(this.world.regions);
+    const change: MemberChange = random.chance(0.6)
+      ? { kind: 'remove', region, isStopped: false }
+      : { kind: 'add', region, isWitness: random.chance(0.2) };
+    return this.run(from, `strong member ${change.kind} ${region}`, ({ process }) =>
+      process.changeStrongMembers(change, { dryRun: false, maxWaitMillis: 3_000 }),
+    );
+  }
+
+  /** Looks at the status of each region again and again, and follows the runbook that it names. */
+  async beOnCall(): Promise<void> {
+    const { world } = this;
+    const watch = async (region: string): Promise<void> => {
+      const random = this.random.branch(`on call ${region}`);
+      for (;;) {
+        await world.pause(random.chance(0.05) ? random.between(2_000, 6_000) : random.between(200, 1_000));
+        if (!this.givenUp.has(region)) await this.attend(region, random);
+      }
+    };
+    await Promise.all(world.regions.map(watch));
+  }
+
+  /** What `atoll status` would report. */
+  async findProblem(): Promise<string | undefined> {
+    const { world } = this;
+    const without = world.regions.find((region) => world.processesOf(region).length === 0);
+    if (without !== undefined) return `${without} has no process`;
+    const processes = world.regions.flatMap((region) => world.processesOf(region));
+    for (const process of processes) {
+      const problem = await world.respond(
+        process.call(() => process.service.whyNotReady()),
+        waitMillis,
+      );
+      if (problem) return `${process.id} is not ready: ${problem.message}`;
+    }
+    for (const process of processes) {
+      const status = await this.statusOf(process);
+      const [finding] = status ? [...status.operations, ...status.stoppedStreams] : ['no status'];
+      if (finding !== undefined) return `${process.id} reports ${JSON.stringify(finding)}`;
+    }
+    return undefined;
+  }
+
+  /** Brings one release to all regions, which also ends a dispute. */
+  async finishDeploys(release: Release): Promise<void> {
+    for (const region of this.world.regions)
+      if (this.world.releaseOf(region) !== release) await this.world.deploy(region, release);
+  }
+
+  private async attend(region: string, random: SeededRandom): Promise<void> {
+    const process = this.world.anyProcess(region);
+    if (!process) return;
+    const refusal = process.engine.notServing();
+    if (refusal?.code === 'database_replaced') return this.join(region, random);
+    // The region waits for evidence about its database. Mostly the operator waits too.
+    if (refusal?.message.includes('atoll region join') && random.chance(0.3)) {
+      const notRestored = !this.world.observer.wasRestored(region) && random.chance(0.6);
+      this.world.tally(notRestored ? 'stated that nothing was restored' : 'join without evidence');
+      return this.join(region, random, { notRestored });
+    }
+    const { operations = [], stoppedStreams = [] } = (await this.statusOf(process)) ?? {};
+    const fork = stoppedStreams.find(({ reason }) => reason === 'fork');
+    if (fork && process.life.isAlive) return this.endFork(regionOf(fork.dot.actor));
+    if (operations.length === 0) return;
+    const { operation, subject, forward, back } = random.pick(operations);
+    if (this.givenUp.has(subject)) return;
+    // A region that has returned is not closed.
+    const goesBack = back.length > 0 && (operation === 'close-region' || random.chance(0.5));
+    this.world.tally(`unfinished ${operation}, ${goesBack ? 'back' : 'forward'}`);
+    for (const step of goesBack ? back : forward) await this.take(step, region, random);
+  }
+
+  /** Takes a step that the status of a region names. */
+  private async take(step: OperatorStep, from: string, random: SeededRandom): Promise<void> {
+    const options = { dryRun: false, maxWaitMillis: waitMillis };
+    switch (step.action) {
+      case 'join':
+        return this.join(step.region, random);
+      case 'remove': {
+        if (this.givenUp.has(step.region)) return;
+        const start = this.world.switchOff(step.region);
+        await this.giveUp(step.region, { isDestroyed: false, forMillis: random.between(4_000, 8_000) });
+        return start();
+      }
+      case 'move':
+        return void (await this.moveType(from, step));
+      case 'change-members':
+        return void (await this.run(
+          from,
+          `strong member ${step.change.kind} ${step.change.region}`,
+          ({ process }) => process.changeStrongMembers(step.change, options),
+        ));
+      // `remove` stops the region, faults start it, and `finishDeploys` deploys. No region stays away.
+      case 'stop':
+      case 'start':
+      case 'deploy':
+      case 'take-out':
+      case 'revoke':
+        return;
+    }
+  }
+
+  private async statusOf(process: SimProcess): Promise<ServiceStatus | undefined> {
+    const status = await this.world.respond(
+      process.call(() => process.service.status()),
+      statusMillisMax,
+    );
+    return status instanceof OperatingError ? undefined : status;
+  }
+
+  /** Runbook "The volume of a Postgres is restored from a snapshot". */
+  private async join(region: string, random: SeededRandom, statement: JoinStatement = {}): Promise<void> {
+    const { world } = this;
+    const { memory } = world.database(region);
+    const name = `region join ${region}${statement.notRestored === true ? ' --not-restored' : ''}`;
+    const result = await this.run(region, name, ({ join }) => join(true, statement));
+    if (!(result instanceof OperatingError) || memory !== world.database(region).memory) return;
+    const forked = /other events of (\w+)~/.exec(result.message)?.[1];
+    if (forked === region) return this.endFork(region);
+    if (result.message.includes('have different events'))
+      return this.rebuild(
+        random.pick(world.others(region).filter((other) => result.message.includes(`'${other}'`))),
+      );
+    if (result.code === 'database_replaced') this.rebuild(region);
+  }
+
+  /** Runbook "AtollFork", steps 1 to 4. */
+  private async endFork(region: string): Promise<void> {
+    const { world } = this;
+    if (this.isEndingFork) return;
+    this.isEndingFork = true;
+    world.note(`operator ends the fork of ${region}`);
+    world.tally('fork ended');
+    const start = world.switchOff(region);
+    // Requests that were on their way arrive first.
+    await world.pause(1_000);
+    for (const cluster of world.regions) world.clusters.cluster(cluster).recreate(region);
+    for (const other of world.others(region)) await world.restart(other);
+    this.rebuild(region);
+    start();
+    this.isEndingFork = false;
+  }
+
+  /** The region then stops, and names the join command. */
+  private rebuild(region: string): void {
+    const { world } = this;
+    world.tally('database given up');
+    const start = world.switchOff(region);
+    world.replaceVolume(region);
+    start();
+  }
+
+  private remove(region: string, from: string): Promise<unknown> {
+    return this.run(from, `region remove ${region}`, ({ process }) =>
+      process.removeRegion(region, true, waitMillis),
+    );
+  }
+
+  /** Runs a command in a region. `undefined`: no response. */
+  private async run<T>(
+    region: string,
+    name: string,
+    command: (engine: Region) => Promise<T>,
+  ): Promise<T | OperatingError | undefined> {
+    const { world } = this;
+    const process = world.anyProcess(region);
+    if (!process) return undefined;
+    world.note(`operator in ${process.id}: ${name}`);
+    try {
+      const result = await world.respond(
+        process.call(() => command(process.engine)),
+        commandMillisMax,
+      );
+      const text =
+        result instanceof OperatingError ? `${result.code}: ${result.message}` : JSON.stringify(result);
+      world.note(`operator in ${process.id}: ${name}: ${text}`);
+      return result;
+    } catch (error) {
+      world.fail(error);
+      return undefined;
+    }
+  }
+}

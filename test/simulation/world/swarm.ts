@@ -1,0 +1,87 @@
+import type { EntityRef } from '@atoll/core/events/event.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { accounts, mergedTypes } from './entity-types.js';
+
+/**
+ * What clients, operators and disasters can do in a run, each with the share of runs that have it. To add a feature to the
+ * simulation, name it here, and ask `swarm.has` where it acts.
+ */
+const featureShares = {
+  sessions: 0.7,
+  causal: 0.5,
+  levels: 0.6,
+  deletes: 0.5,
+  feeds: 0.4,
+  strong: 0.6,
+  groups: 0.4,
+  escrow: 0.6,
+  leases: 0.4,
+  moves: 0.5,
+  members: 0.35,
+  handovers: 0.5,
+  deploys: 0.5,
+  disputes: 0.35,
+  liar: 0.25,
+  restores: 0.35,
+  forks: 0.25,
+  destruction: 0.35,
+  removals: 0.3,
+} as const;
+
+export type Feature = keyof typeof featureShares;
+export const features = Object.keys(featureShares) as readonly Feature[];
+
+/** The regions and processes of a run. */
+export interface Shape {
+  readonly regions: readonly string[];
+  readonly shards: number;
+  readonly regionsWithTwoProcesses: readonly string[];
+  /** Largest relative deviation of the speed of clocks. */
+  readonly driftPart?: number;
+  /** The databases are empty, and the regions first have to join each other. */
+  readonly isFirstStart?: boolean;
+}
+
+/**
+ * What one run consists of. A run that lacks some features reaches states that these would prevent.
+ *
+ * Source: Groce et al., "Swarm Testing", ISSTA 2012.
+ */
+export interface Swarm extends Shape {
+  readonly features: readonly Feature[];
+  readonly has: (feature: Feature) => boolean;
+  /** All features act on these few entities. */
+  readonly entities: readonly EntityRef[];
+  /** How long clients send requests and faults begin. */
+  readonly spanMillis: number;
+}
+
+const allRegions = ['eu', 'us', 'ap', 'sa', 'af'];
+const disasters: readonly Feature[] = ['restores', 'forks', 'destruction', 'removals'];
+
+export function drawSwarm(random: SeededRandom): Swarm {
+  const drawn = features.filter((feature) => random.chance(featureShares[feature]));
+  const has = (feature: Feature): boolean => drawn.includes(feature);
+  const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
+  const types = [
+    ...Array.from({ length: random.between(1, 3) }, () => random.pick(mergedTypes)),
+    ...(has('escrow') ? ['stock'] : []),
+    ...(has('leases') ? ['ticket'] : []),
+    ...(has('deploys') && random.chance(0.5) ? ['late'] : []),
+  ];
+  const entities = [...new Set(types)].flatMap((type) =>
+    ['a', 'b', 'c'].slice(0, random.between(1, 3)).map((id) => ({ type, id })),
+  );
+  return {
+    regions,
+    shards: random.between(1, 4),
+    regionsWithTwoProcesses: regions.filter(() => random.chance(0.25)),
+    // Far more than real clocks. It makes the check of staleness less exact.
+    driftPart: has('leases') && random.chance(0.5) ? 0.25 : 0,
+    isFirstStart: random.chance(0.2),
+    features: drawn,
+    has,
+    entities: has('strong') || has('groups') ? [...entities, ...accounts] : entities,
+    spanMillis: disasters.some(has) ? 12_000 : random.between(4_000, 8_000),
+  };
+}
