@@ -347,7 +347,7 @@ describe('peers over gRPC', () => {
     expect(await send(Buffer.of())).toMatchObject({ code: 13 });
     expect(harness.failures).toEqual([expect.any(TypeError)]);
     void send(Buffer.of(1));
-    await vi.waitFor(() => expect(received).toEqual(['eu']));
+    await expect.poll(() => received).toEqual(['eu']);
   });
 
   it('rejects a message over the size limit and an invalid range', async () => {

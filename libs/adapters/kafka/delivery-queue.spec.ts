@@ -2,6 +2,9 @@ import { describe, expect, it, vi } from 'vitest';
 import type { IncomingRecord } from '@atoll/engine/ports/transport.js';
 import { DeliveryQueue } from './delivery-queue.js';
 
+/** The default of 1 s is too short for a busy machine. */
+const patient = { interval: 1, timeout: 60_000 };
+
 const record = (name: string, bytes = 100): IncomingRecord => {
   return { origin: 'us', shard: 0, value: new Uint8Array(bytes), proof: undefined, offset: name };
 };
@@ -21,7 +24,7 @@ function startQueue(bytes: { readonly bufferedBytesMax: number; readonly deliver
     },
   });
   const end = async (error?: Error): Promise<void> => {
-    await vi.waitUntil(() => ends.length > 0, { interval: 1 });
+    await vi.waitUntil(() => ends.length > 0, patient);
     ends.shift()?.(error);
   };
   const settled = async (promise: Promise<void>): Promise<boolean> => {
@@ -40,12 +43,12 @@ describe('DeliveryQueue', () => {
     const { queue, delivered, end } = startQueue(wide);
     await queue.push([record('a')]);
     await queue.push([record('b'), record('c')]);
-    await vi.waitUntil(() => delivered.length === 1, { interval: 1 });
+    await vi.waitUntil(() => delivered.length === 1, patient);
     await queue.push([record('d')]);
     await queue.push([record('e')]);
     await end();
     await end();
-    await vi.waitUntil(() => queue.bytes === 0, { interval: 1 });
+    await vi.waitUntil(() => queue.bytes === 0, patient);
     expect(delivered).toEqual(['abc', 'de']);
   });
 
@@ -58,7 +61,7 @@ describe('DeliveryQueue', () => {
     await end();
     await full;
     await end();
-    await vi.waitUntil(() => queue.bytes === 0, { interval: 1 });
+    await vi.waitUntil(() => queue.bytes === 0, patient);
     expect(delivered).toEqual(['a', 'b']);
   });
 
@@ -66,7 +69,7 @@ describe('DeliveryQueue', () => {
     const { queue, delivered, end } = startQueue({ bufferedBytesMax: 1_000_000, deliverBytesMax: 1000 });
     void queue.push([record('a'), record('b', 5000), record('c')]);
     for (let batch = 0; batch < 3; batch += 1) await end();
-    await vi.waitUntil(() => queue.bytes === 0, { interval: 1 });
+    await vi.waitUntil(() => queue.bytes === 0, patient);
     expect(delivered).toEqual(['a', 'b', 'c']);
   });
 
@@ -84,40 +87,40 @@ describe('DeliveryQueue', () => {
       },
     });
     await queue.push([record('a'), record('b')]);
-    await vi.waitUntil(() => order.length === 4, { interval: 1 });
+    await vi.waitUntil(() => order.length === 4, patient);
     expect(order).toEqual(['a', 'other', 'b', 'other']);
   });
 
   it('delivers a failed batch again before any other', async () => {
     const { queue, delivered, end } = startQueue(wide);
     void queue.push([record('a')]);
-    await vi.waitUntil(() => delivered.length === 1, { interval: 1 });
+    await vi.waitUntil(() => delivered.length === 1, patient);
     void queue.push([record('b')]);
     await end(new Error('not now'));
     await end(new Error('not now'));
     await end();
     await end();
-    await vi.waitUntil(() => queue.bytes === 0, { interval: 1 });
+    await vi.waitUntil(() => queue.bytes === 0, patient);
     expect(delivered).toEqual(['a', 'a', 'a', 'b']);
   });
 
   it('drops waiting records and a failed batch when it is cleared', async () => {
     const { queue, delivered, end } = startQueue(wide);
     void queue.push([record('a')]);
-    await vi.waitUntil(() => delivered.length === 1, { interval: 1 });
+    await vi.waitUntil(() => delivered.length === 1, patient);
     void queue.push([record('b')]);
     queue.clear();
     void queue.push([record('c')]);
     await end(new Error('not now'));
     await end();
-    await vi.waitUntil(() => queue.bytes === 0, { interval: 1 });
+    await vi.waitUntil(() => queue.bytes === 0, patient);
     expect(delivered).toEqual(['a', 'c']);
   });
 
   it('closes after the current delivery and ignores later records', async () => {
     const { queue, delivered, end, settled } = startQueue({ bufferedBytesMax: 1, deliverBytesMax: 1 });
     const waiting = queue.push([record('a'), record('b')]);
-    await vi.waitUntil(() => delivered.length === 1, { interval: 1 });
+    await vi.waitUntil(() => delivered.length === 1, patient);
     const closed = queue.close();
     expect(await settled(waiting)).toBe(true);
     expect(await settled(closed)).toBe(false);

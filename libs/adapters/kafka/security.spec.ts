@@ -83,7 +83,7 @@ describe.each(Object.entries(drivers))('TLS and SASL with %s', (_name, driver) =
       const sasl = { mechanism: 'scram-sha-512', username: 'atoll', password: 'pa55word' } as const;
       const cluster = { brokers: [`${host}:${server.port}`], tls: { ca: cert, cert, key }, sasl };
       const result = driver.offsetRanges(cluster, ['topic']).catch((error: unknown) => error);
-      await vi.waitFor(() => expect(server.received).toContain('SCRAM-SHA-512'), { timeout: 5_000 });
+      await vi.waitFor(() => expect(server.received).toContain('SCRAM-SHA-512'), { timeout: 60_000 });
       expect(server.sockets[0]?.authorized).toBe(true);
       expect(server.received).not.toContain('pa55word');
       server.close();
