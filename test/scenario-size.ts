@@ -1,6 +1,6 @@
 /**
  * Suites named `*.scenario.spec.ts` have two sizes with the same tests. The full size, which `npm run test:scenarios` runs, only has
- * larger numbers: more entities, more faults, longer runs.
+ * larger numbers: more entities, more faults, longer runs. Only the full size limits durations: run it on an idle machine.
  */
 const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 

@@ -38,10 +38,6 @@ export interface LatencyPlan {
   readonly warmUps: number;
   /** Region that leads the measured strong shards. */
   readonly leader: string;
-  /** Regions with a client. Default: all. */
-  readonly regions?: readonly string[];
-  /** Only measures operations with round trips between regions. */
-  readonly onlyRemote?: boolean;
 }
 
 /** Median of a round trip, with half of the maximum jitter in each direction. */
@@ -56,12 +52,11 @@ function roundTrip(matrix: DelayMatrix, from: string, to: string): number {
  * meet the same caches and the same load of the machine.
  */
 export async function measureLatency(plan: LatencyPlan): Promise<readonly LatencyRow[]> {
-  const { harness, regions = harness.regions } = plan;
-  const measured = operationsOf(plan).filter(
-    ({ roundTrips }) => plan.onlyRemote !== true || roundTrips(plan.leader) > 0,
-  );
+  const { harness } = plan;
+  const measured = operationsOf(plan);
   const found: (readonly LatencyRow[])[] = [];
-  for (const region of regions) found.push(await measureRegion(harness.client(region), measured, plan));
+  for (const region of harness.regions)
+    found.push(await measureRegion(harness.client(region), measured, plan));
   return measured.flatMap(({ operation }) =>
     found.flatMap((rows) => rows.filter((row) => row.operation === operation)),
   );

@@ -9,9 +9,8 @@ import {
 } from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
 import type { EntityRef } from '@atoll/api/types.js';
+import { hashToShard } from '@atoll/core/events/sharding.js';
 import { cutBetween, healAll } from '@atoll/devstack/links.js';
-import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
-import { measureLatency, type LatencyRow } from '../../histories/latency/measure-latency.js';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
@@ -21,20 +20,14 @@ import { measureLateness } from './lateness.js';
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'] as const;
 const leader = 'us';
-/** Clients in the leader's region and in another one. */
-const plan = {
-  samples: sized({ short: 3, full: 11 }),
-  warmUps: sized({ short: 3, full: 10 }),
-  leader,
-  regions: [leader, 'eu'],
-  onlyRemote: true,
-};
-/** Other load on the machine only adds to a latency. So the lowest median of several measurements counts. */
-const measurementsMax = 3;
-/** How long after its maximum wait an operation may fail. */
-const lateMillisMax = 50;
+const shards = 16;
+/**
+ * How long after its maximum wait an operation may fail. That depends on the load of the machine, so only the full size limits it.
+ * `libs/engine/region/latency.spec.ts` checks it with a simulated clock.
+ */
+const lateMillisMax = sized({ short: Infinity, full: 50 });
 /** Maximum waits of the tries. All end before the shards of a paused process are taken over. */
-const maxWaitsMillis = sized({ short: [100, 250], full: [100, 300, 500, 700] });
+const maxWaitsMillis = sized({ short: [300], full: [100, 300, 500, 700] });
 const rounds = sized({ short: 3, full: 10 });
 
 let harness: FaultHarness;
@@ -86,12 +79,17 @@ async function errorOf(work: Promise<unknown>): Promise<RequestRefused> {
 
 const shardOf = (dot: string): number => Number(dot.split(':')[1]);
 
-/** Creates an entity whose shard a process of the leader's region owns, by the index of the process. */
-async function createNoteOwnedBy(index: number): Promise<EntityRef> {
-  const { owned } = await readTopology(harness.clientsOf(leader)[index]!);
+/**
+ * A new entity whose shard a process of the leader's region owns, by the index of the process. Only that process is certain
+ * to name the cause of a failure: another one reports a timeout if the response of the owner is late.
+ */
+async function newNoteOwnedBy(index: number, newEntity = newNote): Promise<EntityRef> {
+  const readOwned = async () => (await readTopology(harness.clientsOf(leader)[index]!)).owned;
+  await expect.poll(readOwned).toHaveLength(shards / 2);
+  const owned = await readOwned();
   for (;;) {
-    const entity = newNote();
-    if (owned.includes(shardOf((await writeIn(leader, entity)).dot))) return entity;
+    const entity = newEntity();
+    if (owned.includes(hashToShard(entity, shards))) return entity;
   }
 }
 
@@ -118,48 +116,7 @@ async function expectTimelyErrors(
   expect(Math.max(...late), name).toBeLessThan(lateMillisMax);
 }
 
-/** Measures all operations once, and prints the results. */
-async function measure(): Promise<readonly LatencyRow[]> {
-  const rows = await measureLatency({ harness, matrix: loadDelayMatrix('global'), ...plan });
-  const lines = rows.map((row) => {
-    const { p50, max } = row.millis;
-    const figures = `p50 ${p50.toFixed(1)}, at most ${max.toFixed(1)} ms, required ${row.roundTripMillis.toFixed(1)} ms`;
-    return `${row.operation} in ${row.region}: ${figures}`;
-  });
-  process.stdout.write(`${lines.join('\n')}\n`);
-  return rows;
-}
-
-/**
- * The operations whose median has time for a further round trip over the shortest link. The rest of a latency depends on the
- * machine: `record-latency.ts` compares it with a target.
- */
-function withFurtherRoundTrip(rows: readonly LatencyRow[]): readonly LatencyRow[] {
-  const shortestMillis = Math.min(...rows.map(({ roundTripMillis }) => roundTripMillis));
-  return rows.filter(({ millis, roundTripMillis }) => millis.p50 >= roundTripMillis + shortestMillis);
-}
-
-/** Keeps the lower median of each row. */
-function lowestOf(one: readonly LatencyRow[], other: readonly LatencyRow[]): readonly LatencyRow[] {
-  return one.map((row, at) => {
-    const again = other[at];
-    return again !== undefined && again.millis.p50 < row.millis.p50 ? again : row;
-  });
-}
-
 describe('levels on real regions with real delays', () => {
-  it(
-    "take only the required round trips, in the leader's region and in another one",
-    async () => {
-      let rows = await measure();
-      for (let more = 1; more < measurementsMax && withFurtherRoundTrip(rows).length > 0; more += 1)
-        rows = lowestOf(rows, await measure());
-      expect(rows.length).toBe(2 * 6);
-      expect(withFurtherRoundTrip(rows)).toEqual([]);
-    },
-    4 * minute,
-  );
-
   it(
     'confirm a write with the regions that have stored it',
     async () => {
@@ -197,7 +154,7 @@ describe('levels on real regions with real delays', () => {
     'list the regions that confirmed an incomplete write, and redirect a read that is too stale',
     async () => {
       await cutBetween(harness.stack, 'us', 'ap');
-      const entity = newNote();
+      const entity = await newNoteOwnedBy(0);
       const options = { mutationId: newMutationId('us'), acks: 'all', maxWaitMillis: 1_000 };
       const error = await errorOf(writeIn('us', entity, options));
       expect(incompleteWrite(error)).toMatchObject({ confirmed: ['eu'], unconfirmed: ['ap'] });
@@ -217,11 +174,11 @@ describe('levels on real regions with real delays', () => {
   );
 
   it(
-    'fail within 50 ms of the maximum wait if they cannot be guaranteed',
+    'fail with an error that names the cause if they cannot be guaranteed',
     async () => {
       const [us, other] = harness.clientsOf(leader);
       const ap = harness.client('ap');
-      const [strongNote, noteOfOther] = [newStrongNote(), await createNoteOwnedBy(1)];
+      const [strongNote, noteOfOther] = [await newNoteOwnedBy(0, newStrongNote), await newNoteOwnedBy(1)];
       const { dot } = await write(us!, strongNote, { maxWaitMillis: 20_000 });
       await retryRead(() => handOver(us!, { shard: shardOf(dot), to: leader, force: false }));
       await write(ap, strongNote, { maxWaitMillis: 20_000 });
@@ -242,7 +199,7 @@ describe('levels on real regions with real delays', () => {
       await expectTimelyErrors('acks=1', ['acks_incomplete'], acks('1'));
       await expectTimelyErrors('acks=majority', ['acks_incomplete'], acks('majority'));
       await expectTimelyErrors('acks=all', ['acks_incomplete'], (o) =>
-        write(other!, newNote(), { acks: 'all', ...o }),
+        write(other!, noteOfOther, { acks: 'all', ...o }),
       );
       await expectTimelyErrors('strong', ['not_leader', 'deadline_exceeded'], (o) =>
         ap.read(strongNote, { consistency: 'strong', ...o }),

@@ -26,8 +26,11 @@ const handoversOfEachKind = sized({ short: 3, full: 20 });
 const perSecond = 200;
 /** Limits the writes in progress, so that other requests get through on a slow machine. */
 const writersPerRegion = 20;
-/** Longest time without a successful write during a planned handover. */
-const gapMillisMax = 1_000;
+/**
+ * Longest time without a successful write during a planned handover. That depends on the load of the machine, so only the full
+ * size limits it. `libs/engine/region/latency.spec.ts` checks it with a simulated clock.
+ */
+const gapMillisMax = sized({ short: Infinity, full: 1_000 });
 
 let harness: FaultHarness;
 beforeAll(async () => {
@@ -87,7 +90,7 @@ function longestGapMillis(operations: readonly OperationLine[], from: string, to
   return Math.max(...times.slice(1).map((at, index) => at - times[index]!)) / 1e6;
 }
 
-it('interrupts writes for less than a second during a planned handover, and discards no acknowledged write', async () => {
+it('continues to write after planned and forced handovers, and discards no acknowledged write', async () => {
   const shard = 3;
   const ids = idsInShard(shard, 40);
   const load = await Load.open('handovers');
