@@ -5,6 +5,10 @@ import { simulate } from './world/simulation.js';
 it.each([
   [9, 'an atomic group waits for events of two entities, which become ready one after the other'],
   [36, 'an atomic change names a type that was moved to eventual'],
+  [
+    110,
+    'a batch needs the conflicts of postponed events, although their preparation found that they have none',
+  ],
 ])('seed %i: %s', async (seed) => {
   expect((await simulate(seed)).failure).toBeUndefined();
 });

@@ -259,7 +259,14 @@ export class EntityCheckpoints implements Checkpoints {
   ): Promise<PreparedConflicts | undefined> {
     const { types, hashing, clock, log } = this.context;
     const type = types.get(entity.type);
-    if (!type || pending.length === 0 || !mayChangeConflicts(type, current, pending)) return undefined;
+    if (!type || pending.length === 0) return undefined;
+    // The batch may apply them in another order, so each counts as the last. Otherwise it could postpone them again, for ever.
+    const seen = pending.reduce((vector, { dot }) => withDot(vector, dot), current.seen);
+    const deletes = [
+      ...current.deletes,
+      ...pending.flatMap(({ kind, dot }) => (kind === 'delete' ? dot : [])),
+    ];
+    if (!mayChangeConflicts(type, { ...current, seen, deletes }, pending)) return undefined;
     const shorten = (events: readonly Event[]): readonly Event[] =>
       events.map((event) => withoutLongValues(type, event, { digest: (text) => hashing.sha256OfText(text) }));
     const steps = findConflictsAgain({

@@ -5,6 +5,7 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 export interface KnownEvent {
   /** Unique in the simulation: see `formatDot`. */
   readonly name: string;
+  readonly shard: number;
   readonly entity: EntityRef;
   readonly dot: { readonly actor: string; readonly seq: number };
   readonly mutationId: string;
@@ -31,7 +32,7 @@ export class CausalOracle {
   private readonly applied = new Map<string, Set<string>>();
 
   /** @param isLost no region needs to show an event that was lost with its database */
-  constructor(private readonly isLost: (name: string) => boolean) {}
+  constructor(private readonly isLost: (event: KnownEvent) => boolean) {}
 
   addEvent(event: KnownEvent): void {
     this.byName.set(event.name, event);
@@ -71,7 +72,7 @@ export class CausalOracle {
     const key = entityKey(entity);
     for (const name of past) {
       const event = this.byName.get(name);
-      if (event && entityKey(event.entity) === key && !includes(seen, event.dot) && !this.isLost(name))
+      if (event && entityKey(event.entity) === key && !includes(seen, event.dot) && !this.isLost(event))
         return name;
     }
     return undefined;
@@ -98,7 +99,7 @@ export class CausalOracle {
     const applied = this.appliedIn(region);
     for (const name of this.pasts.get(effect.mutationId) ?? nothing) {
       const cause = this.byName.get(name);
-      if (cause && !applied.has(name) && !isUnawaited(cause) && !this.isLost(name)) return name;
+      if (cause && !applied.has(name) && !isUnawaited(cause) && !this.isLost(cause)) return name;
     }
     return undefined;
   }

@@ -4,6 +4,7 @@ import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { isLogEntity } from '@atoll/core/consensus/records.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
+import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import type { Acks } from '@atoll/core/sessions/acks.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
@@ -20,7 +21,7 @@ import { StrongChecks } from './strong-checks.js';
 
 /** Sees every commit and every response of a run, and checks the invariants at once. */
 export class Observer {
-  readonly oracle = new CausalOracle((name) => this.lost.has(name));
+  readonly oracle = new CausalOracle(({ shard, dot }) => this.isLost(shard, dot));
   /** Events that no other database stored when theirs was lost, by `formatDot`. Some return from Kafka, or were on their way. */
   readonly lost = new Set<string>();
   lostDatabases = 0;
@@ -48,7 +49,7 @@ export class Observer {
 
   constructor(private readonly world: SimWorld) {
     const storedIn = this.storedIn.bind(this);
-    const isLost = (shard: number, dot: Dot): boolean => this.lost.has(formatDot(dot, shard));
+    const isLost = this.isLost.bind(this);
     this.strong = new StrongChecks(world.regions, { storedIn, isLost });
     this.guarantees = new GuaranteeChecks(world, { storedIn, isLost });
   }
@@ -190,6 +191,12 @@ export class Observer {
       });
   }
 
+  /** Also if its database still runs, but the other regions have removed it before they received the event. */
+  private isLost(shard: number, dot: Dot): boolean {
+    const isEnded = (one: MemoryDatabase): boolean => isLost(one.shard(shard).actors.lastSeqs, dot);
+    return this.lost.has(formatDot(dot, shard)) || this.world.databases.some(isEnded);
+  }
+
   /** How far a region has ever stored a stream: before a restore, it may have stored more than now. */
   private storedIn(region: string, shard: number, actor: string): number {
     const now = this.world.database(region).memory.shard(shard).cursors.get(actor)?.stored ?? 0;
@@ -212,7 +219,7 @@ export class Observer {
     if (Math.abs(aheadMillis) > driftMillisMax)
       throw new BrokenInvariant(`§10: ${dotKey(dot)} is stamped ${aheadMillis} ms ahead of the time`);
     if (isLogEntity(entity)) return;
-    this.oracle.addEvent({ name: formatDot(dot, shard), entity, dot, mutationId: mutation.id });
+    this.oracle.addEvent({ name: formatDot(dot, shard), shard, entity, dot, mutationId: mutation.id });
     // A strong event is visible only when it is decided.
     if (event.epoch === undefined) this.guarantees.eventCreated(entity, { shard, dot });
   }

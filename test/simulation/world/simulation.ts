@@ -1,3 +1,4 @@
+import { dotKey } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
@@ -81,7 +82,9 @@ function describeShards({ identity, shards }: MemoryDatabase): readonly string[]
     const stored = [...cursors.values()].map(
       ({ actor, stored: seq, applied }) => `${actor}:${applied}/${seq}`,
     );
-    const waiting = [...unapplied.values()].slice(0, 3);
+    const waiting = [...cursors.values()].flatMap(
+      ({ actor, applied }) => unapplied.get(dotKey({ actor, seq: applied + 1 })) ?? [],
+    );
     return `${identity.actor} shard ${shard}: epoch ${promised}, ${stored.sort().join(' ')} ${JSON.stringify({ actors, waiting }, entries)}`;
   });
 }
