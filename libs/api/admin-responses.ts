@@ -93,6 +93,18 @@ export const topology = z
       }),
     pending: z.number().int(),
     quarantined: z.number().int(),
+    forks: z
+      .array(
+        z.strictObject({
+          dot: z.string().meta({ description: 'An event in which the regions differ: `actor:shard:seq`' }),
+          kind: z.enum(['other-event', 'applied-discarded', 'two-leaders']),
+          detail: z.string(),
+        }),
+      )
+      .meta({
+        description:
+          'Forks that stop no stream: another region stores another event under the same number (`other-event`), this region has applied a strong write that the others have discarded (`applied-discarded`), or an epoch has two leaders (`two-leaders`)',
+      }),
     stoppedStreams: z
       .array(
         z.strictObject({

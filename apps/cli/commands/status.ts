@@ -42,6 +42,7 @@ export function addStatusCommand(program: Command, invocation: Invocation): void
           const asText = (): void => show(answers, output);
           if (flags.watch !== true) {
             output.answer(answers, asText);
+            if (answers.some(hasForked)) return exitCodes.failedCheck;
             const areConnected = answers.every(
               (answer) => answer.up && !isDown(answer) && answer.cutOffFrom.length === 0,
             );
@@ -77,6 +78,12 @@ type RegionStatus =
       /** Regions that respond, but exchange no heartbeats with this one, in at least one direction. */
       readonly cutOffFrom: readonly string[];
     });
+
+function hasForked(answer: RegionStatus): boolean {
+  if (!answer.up) return false;
+  const { forks, stoppedStreams } = answer.topology;
+  return forks.length > 0 || stoppedStreams.some(({ reason }) => reason === 'fork');
+}
 
 /** Without a database that it may use, a region sends no heartbeats. */
 function isDown(answer: RunningStatus | DownStatus): boolean {
@@ -173,6 +180,8 @@ function show(answers: readonly RegionStatus[], output: Output): void {
   for (const answer of answers) {
     const problem = answer.up ? answer.topology.problem : null;
     if (problem !== null) output.say(`\n${answer.region} is not ready: ${problem}`);
+    for (const { detail } of answer.up ? answer.topology.forks : [])
+      output.say(`\nThe regions have forked: ${detail}. Follow the runbook atoll-fork.`);
     for (const { dot, advice } of answer.up ? answer.topology.stoppedStreams : [])
       output.say(`\n${answer.region} stores nothing more of this stream, from ${dot} on: ${advice}`);
     for (const link of answer.up ? answer.links : [])

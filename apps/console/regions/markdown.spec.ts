@@ -44,6 +44,7 @@ it('has a runbook for each problem of a region', () => {
     problem: 'the disk is full',
     isolated: true,
     owned: [1],
+    forks: [],
     stoppedStreams: [{ dot: 'eu~1:0:1', advice: 'look' }],
     operations: [{ operation: 'move-type', harmful: true, forward: [], back: [] }],
   } as unknown as Topology;

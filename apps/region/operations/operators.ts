@@ -18,6 +18,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { ShardOwner } from '@atoll/engine/ports/event-log.js';
 import type {
   EscrowOperationResult,
+  Fork,
   JoinReport,
   JoinStatement,
   LocalStatus,
@@ -33,13 +34,25 @@ import { vectorObject, type Result } from './result.js';
 
 /** What an operator can do about a stopped stream of the region `origin`, in the region `here`. */
 const adviceFor = {
-  fork: (origin: string, here: string) =>
-    `${origin} has signed two different events with this number, so two databases write as ${origin}: one was cloned, or restored from a backup. Stop the processes on the wrong one, then restart the processes of ${here}: they continue the stream if it fits the stored events`,
+  fork: (origin: string) =>
+    `${origin} has signed two different events with this number: it has written with a database that was restored or copied. Stop the processes of ${origin}, and follow the runbook atoll-fork`,
   refused: (_origin: string, here: string) =>
     `${here} cannot store or apply this event, and the log names the reason: remove it, then restart the processes of ${here}`,
   unreadable: (origin: string, here: string) =>
     `${here} cannot read this event: deploy the release of ${origin} in ${here} too, then restart the processes of ${here}`,
 } as const;
+
+function describeFork(fork: Fork, here: string): string {
+  const dot = formatDot(fork.dot, fork.shard);
+  switch (fork.kind) {
+    case 'other-event':
+      return `${here} has another event ${dot} than ${fork.region}`;
+    case 'applied-discarded':
+      return `${here} has applied the strong write ${dot}, which the other regions have discarded`;
+    case 'two-leaders':
+      return `the epoch that begins with ${dot} has two leaders`;
+  }
+}
 
 /** Operators' view of the region: state, lag, unapplied events. */
 export function statusOperations(context: ApiContext, whyNotReady: RegionService['whyNotReady']) {
@@ -47,7 +60,12 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
 
   return {
     async topology(): Promise<Result<TopologyResponse>> {
-      const [status, problem] = await Promise.all([service.status(), whyNotReady()]);
+      const [status, problem, found] = await Promise.all([service.status(), whyNotReady(), service.forks()]);
+      const forks = found.map((fork) => ({
+        dot: formatDot(fork.dot, fork.shard),
+        kind: fork.kind,
+        detail: describeFork(fork, region),
+      }));
       const { state, step, waitsFor } = service.standing();
       const standing = { state, step, waitsFor: [...waitsFor] };
       const ready = { ready: problem === undefined, problem: problem?.message ?? null, ...standing };
@@ -62,9 +80,8 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
       }));
       const operations = status.operations.map(describeOperation);
       const keys = (context.keys?.() ?? []).map((list) => ({ ...list, accepted: [...list.accepted] }));
-      return {
-        body: { ...own, ...ready, isolated, clock, pending, quarantined, stoppedStreams, operations, keys },
-      };
+      const problems = { pending, quarantined, forks, stoppedStreams };
+      return { body: { ...own, ...ready, isolated, clock, ...problems, operations, keys } };
     },
 
     async links() {

@@ -67,7 +67,7 @@ export const noResponseOf = (region: string): HealthProblem => ({
 
 /** What is wrong with a region and its links, by its own answers. */
 export function problemsOf(topology: Topology, links: readonly LinkInfo[]): readonly HealthProblem[] {
-  const { region, problem, isolated, owned, stoppedStreams, operations } = topology;
+  const { region, problem, isolated, owned, forks, stoppedStreams, operations } = topology;
   // A process without shards receives no heartbeats.
   const silent = owned.length === 0 ? [] : links.filter((link) => isCutOff(region, link, operations));
   // A join and a deploy have problems of their own below, with more details.
@@ -83,8 +83,13 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
     })),
     ...(problem === null ? [] : [stateOf(`${region} is not ready`, 'atoll-writes-failed', problem)]),
     ...(isolated ? [stateOf(`${region} cannot reach its Kafka`, 'atoll-isolated')] : []),
-    ...stoppedStreams.map(({ dot, advice }) =>
-      stateOf(`${region} stores nothing more from ${dot} on`, 'atoll-stream-blocked', advice),
+    ...forks.map(({ detail }) => stateOf('the regions have forked', 'atoll-fork', detail)),
+    ...stoppedStreams.map(({ dot, reason, advice }) =>
+      stateOf(
+        `${region} stores nothing more from ${dot} on`,
+        reason === 'fork' ? 'atoll-fork' : 'atoll-stream-blocked',
+        advice,
+      ),
     ),
     ...links.flatMap((link) => incompatibilitiesOf(region, link)),
   ];

@@ -139,6 +139,17 @@ export function logVector(termStarts: TermStarts, { epoch, seq }: Position): Ver
   return vector;
 }
 
+/** The term starts of the log that ends at a decided position, oldest first. It begins later if one of them is not stored. */
+export function decidedTermStarts(termStarts: TermStarts, decided: Position): readonly TermStart[] {
+  const log: TermStart[] = [];
+  for (let current = findTermStart(termStarts, decided.epoch); current;) {
+    log.unshift(current);
+    const previous = findTermStart(termStarts, current.previousEpoch);
+    current = previous && isAbove(current.epoch, previous.epoch) ? previous : undefined;
+  }
+  return log;
+}
+
 export interface StrongEvent {
   readonly epoch: Epoch;
   readonly actor: Actor;

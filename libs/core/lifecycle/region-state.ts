@@ -101,6 +101,9 @@ export type Evidence = 'confirmed' | 'all-regions' | 'process' | 'kafka';
 
 export const initialRegionState: RegionState = { name: 'checking', isRunning: false };
 
+/** The loss of a database that has counted fewer renewals than a witness remembers. */
+export const laterStateKnown = 'a later state of its database is known, so that was restored, or is a copy';
+
 /** A region that has evidence still gives silent witnesses this time to contradict it. */
 const restartGraceMillis = 2_000;
 const firstStartGraceMillis = 10_000;
@@ -146,10 +149,8 @@ function continueCheck(state: Unstopped, findings: Findings): RegionTransition {
   // Responses from before a further start of the server say nothing about the database after it.
   const isCurrent = state.check !== 'due' && state.check.serverStart === database.serverStart;
   const check = isCurrent ? withFindings(state.check, findings) : newCheck(findings);
-  if (Math.max(check.renewals, process.renewals, countOf(check.heartbeat)) > database.renewals) {
-    const loss = 'a later state of its database is known, so that was restored, or is a copy';
-    return { state: { name: 'stopped', loss } };
-  }
+  if (Math.max(check.renewals, process.renewals, countOf(check.heartbeat)) > database.renewals)
+    return { state: { name: 'stopped', loss: laterStateKnown } };
   const evidence = evidenceOf(check, findings);
   if (!evidence) return { state: check.isOverdue ? checking(state, check) : { ...state, check } };
   const isComplete =

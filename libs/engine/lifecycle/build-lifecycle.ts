@@ -7,9 +7,11 @@ import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { ActorChanges } from './actor-changes.js';
+import { Forks } from './forks.js';
 import { Joining } from './joining.js';
 import { KafkaBacklog } from './kafka-backlog.js';
 import { lifecycleHandlers } from './lifecycle-handlers.js';
+import type { LostCommits } from './lost-commits.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 import { Removals } from './removals.js';
 import { ShardRemovals } from './shard-removals.js';
@@ -24,6 +26,7 @@ export function buildLifecycle(
     antiEntropy: { antiEntropy, dependencies },
     escrow: { expiry },
     consensus: { leaders, memberships },
+    lostCommits,
     requests,
   }: {
     readonly owned: OwnedShards;
@@ -31,6 +34,7 @@ export function buildLifecycle(
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
     readonly consensus: Consensus;
+    readonly lostCommits: LostCommits;
     readonly requests: PeerRequests;
   },
 ) {
@@ -60,6 +64,7 @@ export function buildLifecycle(
   };
   return {
     region: new RegionLifecycle(context, { joining }),
+    forks: new Forks(context, { workQueue, requests, peerTracker, lostCommits }),
     joining,
     handlers: lifecycleHandlers(context, { successions, shardRemovals, peerTracker }),
     runnable,

@@ -129,6 +129,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
         world.areEventsLost === 'unproven' ? undefined : !world.areEventsLost
       ),
     },
+    forks: { check: async () => [] },
     restart: () => (world.wasReplaced = true),
   });
   return { guard, lifecycle, clock, world };
@@ -387,6 +388,17 @@ it('new: waits for a silent region if its Kafka has a heartbeat of an earlier da
   await guard.start();
   await clock.advance(60_000);
   expect(lifecycle.standing).toMatchObject({ state: 'checking', waitsFor: ['us'] });
+});
+
+it('stops when a region that was silent during the check remembers a later state', async () => {
+  const { guard, lifecycle, clock, world } = guarded({ us: 'silent' }, restartedServer);
+  world.heartbeat = heartbeatOf(100);
+  await guard.start();
+  await clock.advance(10_000);
+  expect(lifecycle.refusal).toBeUndefined();
+  world.answers['us'] = remembers(101);
+  await clock.advance(6_000);
+  expect(lifecycle.refusal).toEqual(stopped('later state'));
 });
 
 it('checks a database server that was started meanwhile, without an interruption', async () => {

@@ -4,6 +4,7 @@ import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import {
   epochsToSkip,
+  laterStateKnown,
   overdueCheck,
   type Check,
   type Findings,
@@ -24,6 +25,7 @@ import { isSignedRenewals, isSignedSuccession, namedActors } from '../protocol/s
 import { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
+import type { Forks } from './forks.js';
 import type { LostCommits } from './lost-commits.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 
@@ -33,6 +35,7 @@ export interface DatabaseGuardParts {
   readonly database: RegionDatabase;
   readonly log: Pick<EventLog, 'cursors' | 'owners' | 'processes'>;
   readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
+  readonly forks: Pick<Forks, 'check'>;
   /** All other regions. */
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
@@ -235,17 +238,33 @@ export class DatabaseGuard {
   /** Asks whether the database was replaced, removed or restored. Confirms it when all regions have responded once. */
   private async watch(): Promise<void> {
     const { clock, database, lifecycle } = this.parts;
-    if (!this.unheard || clock.monotonicMillis() - this.askedAllMillis >= watchMillis) await this.askAll();
+    if (!this.unheard || clock.monotonicMillis() - this.askedAllMillis >= watchMillis)
+      await this.compareWith(await this.askAll());
     else await Promise.all([...this.unheard].map((region) => this.ask(region)));
     if (this.unheard?.size !== 0 || lifecycle.state.name === 'stopped') return;
     const { isServerChecked, serverStart } = await database.read();
     if (isServerChecked) await this.confirm(serverStart, 0);
   }
 
-  private async askAll(): Promise<void> {
+  /** @returns the responses of the regions that respond */
+  private async askAll(): Promise<ReadonlyMap<string, DatabaseResponse>> {
     this.askedAllMillis = this.parts.clock.monotonicMillis();
-    await Promise.all(this.parts.regions.map((region) => this.ask(region)));
+    const responses = new Map<string, DatabaseResponse>();
+    const ask = async (region: string): Promise<void> => {
+      const response = await this.ask(region);
+      if (response) responses.set(region, response);
+    };
+    await Promise.all(this.parts.regions.map(ask));
     this.refuseIfRemoved();
+    return responses;
+  }
+
+  /** A region that was silent during the check may remember more renewals than the database has counted since. */
+  private async compareWith(responses: ReadonlyMap<string, DatabaseResponse>): Promise<void> {
+    const { database, forks, renewals } = this.parts;
+    const known = Math.max(0, ...[...responses.values()].map((response) => this.renewalsIn(response)));
+    if (known > renewals() && known > (await database.read()).renewals) this.noteLoss(laterStateKnown);
+    else await forks.check(responses);
   }
 
   /** One faulty region of several cannot stop this one. Regions that were removed too, and are silent, do not count. */
@@ -334,7 +353,7 @@ export class DatabaseGuard {
     let isProven = true;
     for (const { shard, actor, seq } of new Map(own.map((stream) => [stream.shard, stream])).values()) {
       if (seq <= (cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0)) continue;
-      const isSame = await unlessSilent(() => lostCommits.isSameEvent(region, shard, seq));
+      const isSame = await unlessSilent(() => lostCommits.isSameEvent(region, shard, { actor, seq }));
       isProven &&= isSame === true;
       if (isSame !== false) continue;
       this.noteLoss(`its database lacks ${formatDot({ actor, seq }, shard)}, which region '${region}' has`);
@@ -390,7 +409,7 @@ async function unlessSilent<T>(ask: () => Promise<T>): Promise<T | undefined> {
 }
 
 /** What failed is tried again in the next round. */
-async function ignoreStorageErrors(work: () => Promise<void>): Promise<void> {
+async function ignoreStorageErrors(work: () => Promise<unknown>): Promise<void> {
   try {
     await work();
   } catch (error) {

@@ -51,7 +51,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
         return { kind: 'database', streams: [], removed: [], ...answer } as never;
       },
     },
-    lostCommits: { isSameEvent: async () => true },
+    lostCommits: { isSameEvent: async () => true, hashIn: async () => 'h' },
     random: { fraction: () => 0 },
     lifecycle: {
       get state() {
@@ -156,6 +156,15 @@ it('says how to continue when no region runs in which another one could be remov
 it('fails if the database has other events under the same numbers', async () => {
   const { apply } = commanded({ us: { streams: [stream('eu~2', 3, { hash: 'other' })] } }, { 'eu~2': 3 });
   await expect(apply()).rejects.toThrow(/under the same numbers/);
+});
+
+it.each([3, 5])('fails if two other regions have different events, of which one has %i', async (seq) => {
+  const { world, apply } = commanded({
+    us: { streams: [stream('eu~1', seq)] },
+    ap: { streams: [stream('eu~1', 3, { hash: 'other' })] },
+  });
+  await expect(apply()).rejects.toThrow("regions 'us' and 'ap' have different events of eu~1");
+  expect(world.replaces).toBeUndefined();
 });
 
 it.each(['eu~1', 'ap~1'])('fails if the database has events of %s that the others refuse', async (actor) => {

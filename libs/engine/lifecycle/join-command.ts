@@ -23,7 +23,7 @@ export interface JoinCommandParts {
   readonly log: Pick<EventLog, 'cursors'>;
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
-  readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
+  readonly lostCommits: Pick<LostCommits, 'isSameEvent' | 'hashIn'>;
   readonly auth: RecordAuth;
   readonly hashing: Hashing;
   readonly clock: Clock;
@@ -77,6 +77,8 @@ export class JoinCommand {
     try {
       return await this.attempt(apply);
     } catch (error) {
+      if (error instanceof PeerUnavailable)
+        throw new OperatingError('unavailable', 'another region has stopped to respond', { cause: error });
       if (!(error instanceof OperatingError) || error.code !== 'precondition_failed') throw error;
       // The last renewal or heartbeat of a process that has just stopped looks like a database that is in use, but only once.
       return this.attempt(apply);
@@ -197,6 +199,7 @@ export class JoinCommand {
    */
   private async compare(responses: Responses): Promise<Pick<JoinReport, 'missing' | 'onlyHere'>> {
     const { identity, log } = this.parts;
+    await this.requireOneBranch(responses);
     const cursors = await log.cursors();
     const streams = new Map<string, ComparedStream>();
     const streamOf = (shard: number, actor: Actor): ComparedStream =>
@@ -222,6 +225,28 @@ export class JoinCommand {
       onlyHere += Math.max(0, here - elsewhere);
     }
     return { missing, onlyHere };
+  }
+
+  /**
+   * The new actor would take one branch, and the regions would differ for ever.
+   *
+   * @throws OperatingError database_replaced if two other regions have different events under the same numbers
+   */
+  private async requireOneBranch(responses: Responses): Promise<void> {
+    const copies = new Map<string, Map<string, DatabaseResponse['streams'][number]>>();
+    for (const [region, { streams }] of responses)
+      for (const stream of streams.filter(({ seq }) => seq > 0))
+        getOrPut(copies, streamKey(stream.shard, stream.actor), () => new Map()).set(region, stream);
+    for (const byRegion of copies.values()) {
+      const [first, ...shorter] = [...byRegion].sort(([, a], [, b]) => b.seq - a.seq);
+      if (!first) continue;
+      const [longest, head] = first;
+      for (const [region, { shard, actor, seq, hash }] of shorter) {
+        const theirs =
+          seq === head.seq ? head.hash : await this.parts.lostCommits.hashIn(longest, shard, { actor, seq });
+        if (theirs !== undefined && theirs !== hash) throw twoBranches([longest, region], actor);
+      }
+    }
   }
 
   /** All databases of this region that are known anywhere. A region accepts only an actor that replaces those that it knows. */
@@ -253,11 +278,11 @@ export class JoinCommand {
     theirs: DatabaseResponse['streams'][number],
     own: { readonly stored: number; readonly hash: string },
   ): Promise<boolean> {
-    const { identity, lostCommits } = this.parts;
+    const { lostCommits } = this.parts;
     if (theirs.seq === own.stored) return theirs.hash === own.hash;
-    if (theirs.actor !== identity.actor || theirs.seq === 0) return true;
+    if (theirs.seq === 0) return true;
     const seq = Math.min(theirs.seq, own.stored);
-    return (await lostCommits.isSameEvent(region, theirs.shard, seq)) !== false;
+    return (await lostCommits.isSameEvent(region, theirs.shard, { actor: theirs.actor, seq })) !== false;
   }
 
   /** @throws OperatingError precondition_failed if a database of this region is in use */
@@ -288,11 +313,18 @@ function needsOperator(state: RegionState): boolean {
 const startEmpty =
   'start the region with an empty database, and run the command again. Keep this one: its view atoll.event_view has the events that only it has';
 
-/** The topic has the other events too. An empty database would take them from there, and fork again. */
+/** The topics have the other events too. An empty database would take them from there, and fork again. */
 function forked(region: string, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `this database has other events of ${actor} than region '${region}' under the same numbers, because it was used after a restore. If they serve: stop the region, delete the topic ${topicOf(regionOf(actor))} in its own Kafka cluster, ${startEmpty}`,
+    `this database has other events of ${actor} than region '${region}' under the same numbers, because a database was used after a restore. Follow the runbook atoll-fork: stop the region, delete the topic ${topicOf(regionOf(actor))} in every Kafka cluster, ${startEmpty}`,
+  );
+}
+
+function twoBranches([one, other]: readonly [string, string], actor: Actor): OperatingError {
+  return new OperatingError(
+    'database_replaced',
+    `regions '${one}' and '${other}' have different events of ${actor} under the same numbers, and only one of them can keep its database. Follow the runbook atoll-fork: delete the topic ${topicOf(regionOf(actor))} in every Kafka cluster, start the other region with an empty database, and run the command for both`,
   );
 }
 

@@ -1,4 +1,4 @@
-import { formatDot } from '@atoll/core/clocks/dot.js';
+import { formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { OriginProofs } from '../replication/origin-proofs.js';
@@ -63,7 +63,7 @@ export class LostCommits {
   private async compare(region: string, shard: number, seq: number, comparison: Comparison): Promise<void> {
     comparison.isRunning = true;
     try {
-      const isSame = await this.isSameEvent(region, shard, seq);
+      const isSame = await this.isSameEvent(region, shard, { actor: this.context.identity.actor, seq });
       comparison.nextAtMillis = this.context.clock.monotonicMillis() + pauseMillis;
       if (isSame === true) comparison.agreedUpTo = seq;
       else if (isSame === false) this.report(region, shard, seq);
@@ -75,29 +75,28 @@ export class LostCommits {
   }
 
   /**
-   * Whether another region stores the same event as this one under a number of this region's stream. `undefined`: it cannot prove
+   * Whether another region stores the same event as this one under a dot. `undefined`: it cannot prove
    * what it stores.
    *
    * @throws PeerUnavailable, LogUnavailable
    */
-  async isSameEvent(region: string, shard: number, seq: number): Promise<boolean | undefined> {
-    const theirs = await this.fetchProven(region, shard, seq);
+  async isSameEvent(region: string, shard: number, dot: Dot): Promise<boolean | undefined> {
+    const theirs = await this.hashIn(region, shard, dot);
     // Read after the event has arrived: it was committed here before any other region received it.
-    return theirs === undefined ? undefined : theirs === (await this.hashHere(shard, seq));
+    return theirs === undefined ? undefined : theirs === (await this.hashHere(shard, dot));
   }
 
-  /** The hash of an event of this region that another one stores, if it can prove that this region created it. */
-  private async fetchProven(region: string, shard: number, seq: number): Promise<string | undefined> {
-    const { peers, hashing, limits, identity } = this.context;
+  /** The hash of an event that another region stores, if it has the signature of the event's region. @throws PeerUnavailable */
+  async hashIn(region: string, shard: number, { actor, seq }: Dot): Promise<string | undefined> {
+    const { peers, hashing, limits } = this.context;
     const { proofs } = this.parts;
-    const { actor, region: ownRegion } = identity;
     // More than one, because only the last event of a record has a proof.
     const { fetchEventsMax: limit, fetchBytesMax: bytesMax } = limits;
     const { events, proof } = await peers.fetch(region, { shard, actor, from: seq, limit, bytesMax });
     let proven: string | undefined;
     for (const [index, bytes] of [...events.entries()].reverse()) {
       const hash = hashing.sha256Hex(bytes);
-      const isProven = proven === undefined ? proofs.isProven(ownRegion, hash, proof) : proven === hash;
+      const isProven = proven === undefined ? proofs.isProven(regionOf(actor), hash, proof) : proven === hash;
       const event = isProven ? decodeStoredEvent(hashing.fromUtf8(bytes) ?? '') : undefined;
       if (event?.shard !== shard || event.dot.actor !== actor || event.dot.seq !== seq + index)
         return undefined;
@@ -107,15 +106,9 @@ export class LostCommits {
     return undefined;
   }
 
-  private async hashHere(shard: number, seq: number): Promise<string | undefined> {
-    const { log, identity } = this.context;
-    const [own] = await log.rangeBytes({
-      shard,
-      actor: identity.actor,
-      from: seq,
-      limit: 1,
-      bytesMax: 1,
-    });
+  /** @throws LogUnavailable */
+  async hashHere(shard: number, { actor, seq }: Dot): Promise<string | undefined> {
+    const [own] = await this.context.log.rangeBytes({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
     return own?.hash;
   }
 

@@ -268,6 +268,17 @@ export interface StoppedStream {
   readonly reason: 'fork' | 'refused' | 'unreadable';
 }
 
+/** A difference between the histories of the regions that stops no stream (PROTOCOL §9). */
+export type Fork = { readonly shard: number; readonly dot: Dot } &
+  /** `region` stores another event under this dot. */
+  (
+    | { readonly kind: 'other-event'; readonly region: string }
+    /** This region has applied a strong event that the decided log excludes. */
+    | { readonly kind: 'applied-discarded' }
+    /** The epoch of this term start has a second one. */
+    | { readonly kind: 'two-leaders' }
+  );
+
 /** What an operator states with `atoll region join`. */
 export interface JoinStatement {
   /** The database has all commits that it ever had. A region that waits for evidence of that continues under its actor. */
@@ -425,6 +436,8 @@ export interface RegionService {
   start(): Promise<void>;
   /** Finishes commits in progress, releases the shards and stops all loops. */
   stop(): Promise<void>;
+  /** Compares this database with those of the regions that respond, and with the decided strong logs. */
+  forks(): Promise<readonly Fork[]>;
   /** The state of the region in this process, and what it waits for. */
   standing(): RegionStanding;
   /** Why the process cannot serve clients: the region is in another state than `serving`, the database stores nothing, the clock is wrong, or a shard has no owner. */

@@ -107,7 +107,15 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     checkCommand: (command, shard) => validateForwarded(command, shard, rules),
   });
   const { leaders, memberships, strongReadRpc } = consensus;
-  const lifecycle = buildLifecycle(context, { owned, replication, antiEntropy, escrow, consensus, requests });
+  const lifecycle = buildLifecycle(context, {
+    owned,
+    replication,
+    antiEntropy,
+    escrow,
+    consensus,
+    lostCommits,
+    requests,
+  });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const followedEvents = new FeedEventCache(context.limits.feedRingBytesMax);
   const writes = buildWrites(context, {
@@ -244,6 +252,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     transfers: escrow.transfers,
     leaders,
     regionLifecycle: lifecycle.region,
+    forks: lifecycle.forks,
     reader: reads.reader,
     sessions: reads.sessions,
     eventHistory: reads.eventHistory,

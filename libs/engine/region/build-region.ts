@@ -34,6 +34,7 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
   };
   const guard = new DatabaseGuard({
     ...shared,
+    forks: process.forkCheck,
     renewals: () => process.renewals,
     start: () => process.start(),
     stop: () => process.stop(),

@@ -23,6 +23,7 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from '../ports/event-log.js';
+import type { Forks } from '../lifecycle/forks.js';
 import type { LostCommits } from '../lifecycle/lost-commits.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Admission } from '../writes/admission.js';
@@ -37,6 +38,7 @@ import type {
   CallOptions,
   ChangeNotice,
   Command,
+  Fork,
   HistoryEntry,
   LocalStatus,
   MembershipChangeResult,
@@ -70,6 +72,7 @@ export class RegionProcess implements RegionService {
   private stopping: Promise<void> | undefined;
   /** Health checks need no token, so any number of them may cause only one query at a time. */
   private readonly ownersQuery = new SingleFlight(() => this.ports.log.owners());
+  private readonly forksQuery = new SingleFlight(() => this.components.forks.find());
 
   constructor(
     private readonly ports: RegionPorts,
@@ -101,6 +104,10 @@ export class RegionProcess implements RegionService {
 
   get lostCommits(): LostCommits {
     return this.components.lostCommits;
+  }
+
+  get forkCheck(): Pick<Forks, 'check'> {
+    return this.components.forks;
   }
 
   /** See `ShardOwners.renewals`. */
@@ -163,6 +170,10 @@ export class RegionProcess implements RegionService {
     },
     relayHeartbeat: (heartbeat: Heartbeat) => this.components.antiEntropyHandlers.relayHeartbeat(heartbeat),
   };
+
+  forks(): Promise<readonly Fork[]> {
+    return this.forksQuery.run();
+  }
 
   standing(): RegionStanding {
     return this.lifecycle.standing;

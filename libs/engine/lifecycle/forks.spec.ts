@@ -1,0 +1,223 @@
+import { expect, it } from 'vitest';
+import { counter } from '@atoll/core/crdt/policies.js';
+import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { strongType } from '@atoll/simulation/strong-type.js';
+import { like, likesIn, removeIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+
+const regions = ['us', 'eu', 'ap'];
+const seats = strongType('seats', { fields: { count: { policy: counter() } } });
+const withSeats = new Map([...likes, ['seats', seats]]);
+
+async function book(world: MemoryWorld, region: string, count: number): Promise<void> {
+  const command = world.incrementCommand('seats', 'a', count);
+  await world.run(world.region(region).submit(command, { maxWaitMillis: 20_000 }));
+}
+
+async function likeEach(world: MemoryWorld, region: string, ids: string): Promise<void> {
+  for (const id of ids) await like(world, region, id);
+}
+
+async function stop(world: MemoryWorld, region: string): Promise<void> {
+  await world.run(world.guarded(region).stop());
+  for (const member of world.network.of(region)) member.crash();
+}
+
+const reaches = (world: MemoryWorld, region: string, state: string): Promise<void> =>
+  world.clock.until(() => world.region(region).standing().state === state, `${region} is ${state}`);
+
+/**
+ * The Postgres and the Kafka of eu return to a snapshot. ap was down since before it, and us is cut off until the second branch is
+ * written. eu cannot notice that.
+ */
+async function fork(
+  world: MemoryWorld,
+  branches: { readonly lost: () => Promise<void>; readonly second: () => Promise<void> },
+): Promise<void> {
+  await world.converged();
+  await stop(world, 'ap');
+  world.clusters.cluster('ap').crash();
+  await world.clock.advance(1_500);
+  const snapshot = snapshotOf(world, 'eu');
+  const restoreKafka = world.clusters.cluster('eu').snapshot();
+  await branches.lost();
+  await world.clock.advance(1_000);
+  world.links.isolate('us', ['eu', 'ap']);
+  await stop(world, 'eu');
+  restoreKafka();
+  for (const region of ['eu', 'ap']) world.clusters.cluster(region).restart();
+  await world.restore('eu', snapshot.restartServer());
+  await world.start('ap');
+  await reaches(world, 'eu', 'serving');
+  await branches.second();
+  // Until eu has counted more renewals than us remembers.
+  await world.clock.advance(20_000);
+  world.links.healAll();
+  await world.clock.advance(10_000);
+}
+
+/** What makes `atoll status` fail in a region. */
+async function reportOf(world: MemoryWorld, region: string): Promise<readonly string[]> {
+  const process = world.region(region);
+  const { stoppedStreams } = await world.run(process.status());
+  return [
+    ...(process.standing().state === 'serving' ? [] : [process.standing().state]),
+    ...stoppedStreams.map(({ reason }) => reason),
+    ...(await world.run(process.forks())).map(({ kind }) => kind),
+  ];
+}
+
+const empty = (world: MemoryWorld, region: string): Promise<void> =>
+  world.restore(region, world.emptyDatabase(region));
+const join = (world: MemoryWorld, region: string) => world.run(world.guarded(region).join(true));
+
+/** Steps 1 to 5 of the runbook atoll-fork. @returns the regions that it has rebuilt */
+async function followRunbook(world: MemoryWorld, givenUp: string): Promise<readonly string[]> {
+  const rebuilt = ['eu'];
+  await stop(world, 'eu');
+  for (const region of regions) world.clusters.cluster(region).recreate('eu');
+  for (const region of ['us', 'ap']) await world.restart(region);
+  await empty(world, 'eu');
+  await join(world, 'eu').catch(async (error: unknown) => {
+    expect(String(error)).toContain('have different events');
+    rebuilt.push(givenUp);
+    await empty(world, givenUp);
+    for (const region of rebuilt) await join(world, region);
+  });
+  for (const region of regions) await reaches(world, region, 'serving');
+  await world.clock.advance(10_000);
+  for (const region of regions) {
+    if (!(await reportOf(world, region)).includes('applied-discarded')) continue;
+    rebuilt.push(region);
+    await rebuild(world, region);
+  }
+  return rebuilt;
+}
+
+async function rebuild(world: MemoryWorld, region: string): Promise<void> {
+  await empty(world, region);
+  await join(world, region);
+  await reaches(world, region, 'serving');
+  await world.clock.advance(10_000);
+}
+
+async function expectEqualRegions(world: MemoryWorld): Promise<void> {
+  await world.converged();
+  const entitiesIn = (region: string) =>
+    new Map([...world.databases.get(region)!.entities].map(([key, { state }]) => [key, state]));
+  for (const region of regions) {
+    expect(await reportOf(world, region)).toEqual([]);
+    expect(await world.run(world.region(region).status())).toMatchObject({ pending: 0, quarantined: 0 });
+    expect(entitiesIn(region)).toEqual(entitiesIn('us'));
+  }
+}
+
+async function started(types = likes): Promise<MemoryWorld> {
+  const world = await MemoryWorld.started({ regions, types, shards: 1, hasGuards: true });
+  await like(world, 'eu');
+  return world;
+}
+
+it.each([
+  { second: 'b', givenUp: 'ap', likesOfC: 1 },
+  { second: 'bbb', givenUp: 'ap', likesOfC: 1 },
+  { second: 'bbbbb', givenUp: 'ap', likesOfC: 1 },
+  { second: 'b', givenUp: 'us', likesOfC: undefined },
+  { second: 'bbbbb', givenUp: 'us', likesOfC: undefined },
+])(
+  'reports two healthy regions with different branches, and the runbook makes them equal: %o',
+  async ({ second, givenUp, likesOfC }) => {
+    const world = await started();
+    await fork(world, {
+      lost: () => likeEach(world, 'eu', 'aac'),
+      second: () => likeEach(world, 'eu', second),
+    });
+    expect(await reportOf(world, 'eu')).toContain('stopped');
+    await expect(join(world, 'eu')).rejects.toThrow('runbook atoll-fork');
+    expect(await followRunbook(world, givenUp)).toEqual(['eu', givenUp]);
+    await expectEqualRegions(world);
+    expect(await likesIn(world, 'eu', 'c')).toBe(likesOfC);
+  },
+);
+
+it.each(['ap', 'us'])(
+  'makes the regions equal if they have written on top of their branches, and %s is given up',
+  async (givenUp) => {
+    const world = await started();
+    const write = async (region: string, ofEu: string): Promise<void> => {
+      await likeEach(world, 'eu', ofEu);
+      await world.clock.advance(500);
+      await likeEach(world, region, 'abc');
+    };
+    // The same number names an event of another entity in each branch. Long streams are fetched in several parts.
+    const filler = 'z'.repeat(8);
+    await fork(world, { lost: () => write('us', `ab${filler}c`), second: () => write('ap', `ca${filler}b`) });
+    await followRunbook(world, givenUp);
+    await expectEqualRegions(world);
+  },
+);
+
+it('reports branches of the same length after their region was removed, also after a restart', async () => {
+  const world = await started();
+  await fork(world, { lost: () => likeEach(world, 'eu', 'aa'), second: () => likeEach(world, 'eu', 'bb') });
+  await stop(world, 'eu');
+  for (const region of regions) world.clusters.cluster(region).recreate('eu');
+  for (const region of ['us', 'ap']) await world.restart(region);
+  await world.clock.advance(4_000);
+  await removeIn(world, ['us', 'ap'], 'eu');
+  await world.clock.advance(6_000);
+  expect(world.telemetry.get('us')?.counts.get('forks_total')).toBe(1);
+  for (const region of ['us', 'ap']) expect(await reportOf(world, region)).toEqual(['other-event']);
+});
+
+it.each(['us', 'ap'])(
+  'reports a strong write that was decided with forgotten votes or acks, when %s has led before',
+  async (leader) => {
+    const world = await started(withSeats);
+    await book(world, 'us', 1);
+    await world.run(world.region(leader).handover(0, leader, false));
+    const leadAndBook = async (region: string, count: number): Promise<void> => {
+      await world.run(world.region(region).handover(0, region, true));
+      await book(world, region, count);
+    };
+    await fork(world, { lost: () => leadAndBook('us', 10), second: () => leadAndBook('ap', 100) });
+    expect(await reportOf(world, 'us')).toEqual(['applied-discarded']);
+    await world.restart('us');
+    await world.clock.advance(2_000);
+    expect(await reportOf(world, 'us')).toEqual(['applied-discarded']);
+    await rebuild(world, 'us');
+    await expectEqualRegions(world);
+    await book(world, 'us', 1_000);
+  },
+);
+
+it.each(['ap', 'us'])(
+  'makes the regions equal if both branches have strong writes, and %s is given up',
+  async (givenUp) => {
+    const world = await started(withSeats);
+    await book(world, 'eu', 1);
+    await world.run(world.region('eu').handover(0, 'eu', false));
+    const write = async (region: string, count: number): Promise<void> => {
+      await book(world, 'eu', count);
+      await world.run(world.region(region).handover(0, region, false));
+      await book(world, region, count * 2);
+    };
+    await fork(world, { lost: () => write('us', 10), second: () => write('ap', 100) });
+    expect(await reportOf(world, 'eu')).toContain('stopped');
+    await followRunbook(world, givenUp);
+    await book(world, 'eu', 1_000);
+    await expectEqualRegions(world);
+  },
+);
+
+it('reports nothing for a strong write that a new leader has discarded before any region applied it', async () => {
+  const world = await started(withSeats);
+  await book(world, 'us', 1);
+  await world.run(world.region('us').handover(0, 'us', false));
+  world.links.isolate('us', ['eu', 'ap']);
+  await expect(book(world, 'us', 10)).rejects.toThrow();
+  await book(world, 'eu', 100);
+  world.links.healAll();
+  await world.clock.advance(10_000);
+  expect(world.databases.get('us')!.shard(0).discarded.size).toBe(1);
+  await expectEqualRegions(world);
+});

@@ -1,0 +1,194 @@
+import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { compareEpochs, formatEpoch, isAbove, sameEpoch } from '@atoll/core/consensus/epoch.js';
+import { readTermStart, shardEntity } from '@atoll/core/consensus/records.js';
+import { decidedTermStarts, type TermStart } from '@atoll/core/consensus/strong-log.js';
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import type { Event } from '@atoll/core/events/event.js';
+import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import type { Fork } from '../ports/service.js';
+import type { DatabaseResponse } from '../protocol/messages.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
+import { isTransient } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { streamKey } from '../runtime/stream-key.js';
+import type { ShardState } from '../shard/shard-state.js';
+import type { LostCommits } from './lost-commits.js';
+
+export interface ForksParts {
+  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
+  readonly lostCommits: Pick<LostCommits, 'hashHere' | 'isSameEvent'>;
+}
+
+/** A term start, with the time of its event. */
+type TimedTermStart = TermStart & { readonly wallMillis: number };
+
+const requestMillisMax = 1_000;
+/** How many of the latest epochs of a shard are checked. Each costs a query after each takeover. */
+const epochsMax = 32;
+/** Events of a former leader that are read at once. */
+const pageEvents = 64;
+/** How many pages are read beyond the time of the next epoch, for an epoch that the decided log does not have at all. */
+const laterPagesMax = 64;
+
+/**
+ * Finds the forks that no receiver meets (PROTOCOL §9). A receiver notices only an event that does not continue its stream. It
+ * notices nothing if two regions hold branches that no longer grow, or if a database has forgotten only its votes.
+ *
+ * Everything is derived from the databases. So a fork is reported again after a restart, and no longer after its repair.
+ */
+export class Forks {
+  /** By term start, as `actor:seq`: the applied event that the decided log excludes, or `null` for none. It never changes. */
+  private readonly excluded = new WeakMap<ShardState, Map<string, Dot | null>>();
+  private reported = new Set<string>();
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: ForksParts,
+  ) {}
+
+  /** Asks the regions that send heartbeats, and checks. What cannot be read at the moment is left out. */
+  async find(): Promise<readonly Fork[]> {
+    const { peerTracker, requests } = this.parts;
+    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
+    const responses = new Map<string, DatabaseResponse>();
+    const ask = async (region: string): Promise<readonly Fork[]> => {
+      responses.set(region, await requests.one(region, { kind: 'database' }, expected));
+      return [];
+    };
+    const regions = this.context.peers.regions.filter((region) => peerTracker.isAlive(region));
+    await Promise.all(regions.map((region) => unlessTransient(ask(region))));
+    return this.check(responses);
+  }
+
+  /** Compares this database with the responses of other regions, and the strong logs of this process with what it has applied. */
+  async check(responses: ReadonlyMap<string, DatabaseResponse>): Promise<readonly Fork[]> {
+    const { workQueue } = this.parts;
+    const forks: Fork[] = [];
+    for (const [region, response] of responses)
+      forks.push(...(await unlessTransient(this.compareStreams(region, response))));
+    for (const shard of workQueue.owned()) {
+      const state = workQueue.stateOf(shard);
+      if (state) forks.push(...(await unlessTransient(this.checkStrongLog(state))));
+    }
+    this.report(forks);
+    return forks;
+  }
+
+  private report(forks: readonly Fork[]): void {
+    const { telemetry } = this.context;
+    const named = new Map(forks.map((fork) => [formatDot(fork.dot, fork.shard), fork]));
+    for (const [dot, { kind, dot: event }] of named) {
+      if (this.reported.has(dot)) continue;
+      telemetry.count('forks_total', { actor: event.actor });
+      telemetry.log('error', 'the regions have forked: see atoll status', { kind, dot });
+    }
+    this.reported = new Set(named.keys());
+  }
+
+  /**
+   * A response lists the streams that have ended, and those of this region. Of two regions, the one with the longer stream finds the
+   * difference. `LostCommits` compares the stream that this database writes.
+   */
+  private async compareStreams(region: string, { streams }: DatabaseResponse): Promise<readonly Fork[]> {
+    const { identity, log } = this.context;
+    const { lostCommits } = this.parts;
+    const cursors = await log.cursors();
+    const distinct = new Map(streams.map((stream) => [streamKey(stream.shard, stream.actor), stream]));
+    for (const { shard, actor, seq, hash } of distinct.values()) {
+      const own = cursors.get(shard)?.find((row) => row.actor === actor);
+      if (actor === identity.actor || !own || seq === 0 || seq > own.stored) continue;
+      const dot = { actor, seq };
+      if (hash === (seq === own.stored ? own.hash : await lostCommits.hashHere(shard, dot))) continue;
+      // Only an event with the signature of its region counts, so no region can make up a fork of another one.
+      if ((await lostCommits.isSameEvent(region, shard, dot)) === false)
+        return [{ kind: 'other-event', shard, dot, region }];
+    }
+    return [];
+  }
+
+  /** A database that has forgotten votes or acks lets a majority decide a second log. */
+  private async checkStrongLog(state: ShardState): Promise<readonly Fork[]> {
+    const { shard, strong } = state;
+    const log = decidedTermStarts(strong.consensus.termStarts, strong.decided);
+    if (log.length === 0) return [];
+    const all = await this.readTermStarts(state);
+    const known = this.excluded.get(state) ?? new Map<string, Dot | null>();
+    this.excluded.set(state, known);
+    for (const start of all.slice(-epochsMax)) {
+      const rival = all.find((one) => sameEpoch(one.epoch, start.epoch) && one.leader !== start.leader);
+      if (rival) {
+        if ([start, rival].some(({ leader }) => isReplaced(state.actors, leader))) continue;
+        return [{ kind: 'two-leaders', shard, dot: { actor: start.leader, seq: start.seq } }];
+      }
+      const next = log.find(({ epoch }) => isAbove(epoch, start.epoch));
+      // The log may still reach this epoch through a term start that is not stored yet.
+      if (!next || isAbove(next.previousEpoch, start.epoch)) continue;
+      const timed = all.find(({ epoch }) => sameEpoch(epoch, next.epoch));
+      if (!timed) continue;
+      const key = `${start.leader}:${start.seq}`;
+      if (!known.has(key)) known.set(key, await this.findApplied(shard, start, timed));
+      const dot = known.get(key);
+      if (dot) return [{ kind: 'applied-discarded', shard, dot }];
+    }
+    return [];
+  }
+
+  /** All term starts of a shard in the order of their epochs, also a second one of an epoch. */
+  private async readTermStarts({ shard }: ShardState): Promise<readonly TimedTermStart[]> {
+    const events = await this.context.log.entityEvents(shardEntity(shard), shard, emptyVector);
+    return events
+      .flatMap(({ event }) => {
+        const start = readTermStart(event);
+        return start ? [{ ...start, wallMillis: event.time.wallMillis }] : [];
+      })
+      .sort((a, b) => compareEpochs(a.epoch, b.epoch));
+  }
+
+  /**
+   * The first entry of an epoch that the decided log excludes, if this region has applied it. Entries are applied in order, so the
+   * first one is enough.
+   *
+   * @param next the epoch after it in the decided log
+   */
+  private async findApplied(shard: number, start: TermStart, next: TimedTermStart): Promise<Dot | null> {
+    const event = await this.firstExcluded(shard, start, next);
+    if (event?.epoch !== formatEpoch(start.epoch)) return null;
+    const { actor, seq } = event.dot;
+    const kept = await this.context.log.entityEvents(event.entity, shard, new Map([[actor, seq - 1]]), 1);
+    return kept.some(({ event: { dot } }) => dot.actor === actor && dot.seq === seq) ? event.dot : null;
+  }
+
+  /** The stream of a leader also has its eventual events, and may have no further strong one. So the search ends with the epoch. */
+  private async firstExcluded(
+    shard: number,
+    start: TermStart,
+    next: TimedTermStart,
+  ): Promise<Event | undefined> {
+    const { limits, log } = this.context;
+    const isInLog = sameEpoch(next.previousEpoch, start.epoch);
+    let from = (isInLog ? next.previousSeq : start.seq) + 1;
+    for (let laterPages = isInLog ? 1 : laterPagesMax; laterPages > 0;) {
+      const range = { shard, actor: start.leader, from, limit: pageEvents, bytesMax: limits.fetchBytesMax };
+      const events = (await log.range(range)).map(({ event }) => event);
+      const strong = events.find(({ epoch }) => epoch !== undefined);
+      const last = events.at(-1);
+      if (strong || !last) return strong;
+      if (last.time.wallMillis > next.wallMillis) laterPages -= 1;
+      from = last.dot.seq + 1;
+    }
+    return undefined;
+  }
+}
+
+async function unlessTransient(finding: Promise<readonly Fork[]>): Promise<readonly Fork[]> {
+  try {
+    return await finding;
+  } catch (error) {
+    if (isTransient(error)) return [];
+    throw error;
+  }
+}
