@@ -1,6 +1,7 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { noEpoch } from '@atoll/core/consensus/epoch.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import {
   advanceJoin,
   initialJoinState,
@@ -63,6 +64,13 @@ interface State {
   readonly stable: Sorted<Actor>;
 }
 
+/** One request and its response, with both databases afterwards. */
+interface Exchange {
+  readonly name: string;
+  readonly own: Database;
+  readonly other: Database;
+}
+
 export interface JoinBounds {
   /** The regions whose databases are restored, in this order, at any time. us keeps its database. */
   readonly restores: readonly Exclude<Region, 'us'>[];
@@ -88,6 +96,11 @@ const noReports: ShardReports = new Map();
  * finds its earlier actors, and a snapshot that knows where actors end.
  */
 export class JoinModel implements Model<State> {
+  private readonly idsByKey = new Map<string, number>();
+  private readonly idsByObject = new WeakMap<Database, number>();
+  /** Many states differ only in what a request does not read, so its outcome is computed once. */
+  private readonly exchanges = new Map<string, Exchange>();
+
   constructor(
     private readonly rules: JoinRules,
     private readonly bounds: JoinBounds,
@@ -101,25 +114,22 @@ export class JoinModel implements Model<State> {
   }
 
   keysFrom(): (state: State) => string {
-    // Most steps change one database, so each gets a number once.
-    const byKey = new Map<string, number>();
-    const byObject = new WeakMap<Database, number>();
-    const idOf = (database: Database): number => {
-      let id = byObject.get(database);
-      if (id !== undefined) return id;
-      const key = keyOf(database);
-      id = byKey.get(key) ?? byKey.size;
-      byKey.set(key, id);
-      byObject.set(database, id);
-      return id;
-    };
     return ({ databases, contexts, published, declaredLost, stable }) =>
       [
-        ...regions.map((region) => idOf(databases[region])),
+        ...regions.map((region) => this.idOf(databases[region])),
         ...this.bounds.writers.map((event) => `${contexts[event]?.join()} ${published[event]}`),
         declaredLost.join(),
         stable.join(),
       ].join('\n');
+  }
+
+  /** Equal databases have the same number. */
+  private idOf(database: Database): number {
+    const known = this.idsByObject.get(database);
+    if (known !== undefined) return known;
+    const id = getOrPut(this.idsByKey, keyOf(database), () => this.idsByKey.size);
+    this.idsByObject.set(database, id);
+    return id;
   }
 
   steps(state: State): readonly Step<State>[] {
@@ -185,19 +195,28 @@ export class JoinModel implements Model<State> {
     }
   }
 
-  /** The step `accept`: one request and its response at a time. The first request begins a round. */
+  /** The step `accept`: one request and its response at a time. */
   private *requests(state: State, before: Database): Iterable<Step<State>> {
-    const own = before.action === 'accept' ? before : this.note(before, { kind: 'round-began' });
-    for (const region of otherRegions(own).filter((other) => !own.arrived.has(other))) {
-      const { database: other, report } = this.respond(state, state.databases[region], own);
-      const asked = withDatabase(state, other);
-      const name = `${own.actor} asks ${other.actor}${report.isAccepted ? ', and is accepted' : ''}`;
-      const waiting = { ...own, arrived: new Map(own.arrived).set(region, report) };
-      const isLast = waiting.arrived.size === regions.length - 1;
-      yield { name, to: withDatabase(asked, isLast ? this.proceed(asked, waiting) : waiting) };
+    const kafka = this.bounds.writers.map((event) => state.published[event]).join();
+    for (const region of otherRegions(before).filter((one) => !before.arrived.has(one))) {
+      const key = `${this.idOf(before)} ${this.idOf(state.databases[region])} ${kafka}`;
+      const { name, own, other } = getOrPut(this.exchanges, key, () => this.exchange(state, before, region));
+      yield { name, to: withDatabase(withDatabase(state, other), own) };
     }
-    if (own.arrived.size > 0)
-      yield { name: `${own.actor} stops waiting`, to: withDatabase(state, this.proceed(state, own)) };
+    if (before.arrived.size > 0)
+      yield { name: `${before.actor} stops waiting`, to: withDatabase(state, this.proceed(state, before)) };
+  }
+
+  /** The first request begins a round. After the last response the round continues. */
+  private exchange(state: State, before: Database, region: Region): Exchange {
+    const asking = before.action === 'accept' ? before : this.note(before, { kind: 'round-began' });
+    const { database: other, report } = this.respond(state, state.databases[region], asking);
+    const waiting = { ...asking, arrived: new Map(asking.arrived).set(region, report) };
+    return {
+      name: `${asking.actor} asks ${other.actor}${report.isAccepted ? ', and is accepted' : ''}`,
+      own: waiting.arrived.size === regions.length - 1 ? this.proceed(state, waiting) : waiting,
+      other,
+    };
   }
 
   /** What `Successions.handle` does. */
@@ -275,6 +294,7 @@ export class JoinModel implements Model<State> {
   /** us receives heartbeats of the other regions. One that joins does not report what it has applied. */
   private *stabilizations(state: State): Iterable<Step<State>> {
     const { us, eu, ap } = state.databases;
+    if (includesAll(state.stable, us.stored)) return;
     const here = vectorOf(appliedIn(state, us));
     const tracker = new StabilityTracker(otherRegions(us));
     for (const other of [eu, ap].filter(({ joinState }) => serves(joinState))) {
