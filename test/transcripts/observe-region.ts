@@ -1,7 +1,9 @@
-import { regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { regionOf, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { isLogEntity, readTermStart, readTypeRecord } from '@atoll/core/consensus/records.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
+import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { Event } from '@atoll/core/events/event.js';
+import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
 import { undecidedReason, type EventLog, type ShardCommit } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type Peers } from '@atoll/engine/ports/peers.js';
@@ -20,9 +22,13 @@ import { testHashing } from '@atoll/simulation/memory-auth.js';
 export type Tell = (region: string, what: string) => void;
 
 /** Ports that do the same, and tell what the region stores and which messages it sends. */
-export function observeRegion(region: string, ports: RegionPorts, tell: Tell): RegionPorts {
+export function observeRegion(
+  region: string,
+  ports: RegionPorts,
+  { tell, isServing }: { readonly tell: Tell; readonly isServing: () => boolean },
+): RegionPorts {
   const say = (what: string): void => tell(region, what);
-  return { ...ports, log: observeLog(ports.log, say), peers: observePeers(ports.peers, say) };
+  return { ...ports, log: observeLog(ports.log, say), peers: observePeers(ports.peers, say, isServing) };
 }
 
 function observeLog(log: EventLog, say: (what: string) => void): EventLog {
@@ -34,7 +40,37 @@ function observeLog(log: EventLog, say: (what: string) => void): EventLog {
       if (!result.fenced.includes(part.shard)) for (const line of describe(part, log, commands)) say(line);
     return result;
   };
-  return override(log, { commit });
+  const saveActors: EventLog['saveActors'] = async (shard, ownerEpoch, actors) => {
+    const before = (await log.owners())[shard]?.actors ?? firstActors;
+    const isSaved = await log.saveActors(shard, ownerEpoch, actors);
+    if (isSaved) for (const line of describeActors(before, actors)) say(line);
+    return isSaved;
+  };
+  const learnTypes: EventLog['learnTypes'] = async (descriptions) => {
+    const known = fieldsOf(await log.learnTypes([]));
+    const stored = await log.learnTypes(descriptions);
+    for (const field of fieldsOf(stored))
+      if (!known.includes(field)) say(`stores the description of ${field}`);
+    return stored;
+  };
+  return override(log, { commit, saveActors, learnTypes });
+}
+
+function fieldsOf(types: readonly TypeDescription[]): readonly string[] {
+  return types.flatMap((type) => Object.keys(type.fields).map((field) => `${type.name}.${field}`));
+}
+
+/** Which databases take part from now on. */
+function* describeActors(before: ShardActors, after: ShardActors): Iterable<string> {
+  for (const [region, { actor, replaces }] of after.successions)
+    if (before.successions.get(region)?.actor !== actor)
+      yield `accepts ${actor} in place of ${replaces.join()}`;
+  for (const [actor, last] of after.lastSeqs)
+    if (before.lastSeqs.get(actor) !== last) yield `stores that ${endText([actor, last])}`;
+  for (const [region, { isComplete }] of after.removed)
+    if (before.removed.get(region)?.isComplete !== isComplete)
+      yield isComplete ? `completes the removal of ${region}` : `removes ${region}`;
+  if (after.isJoined && !before.isJoined) yield 'stores that it has joined';
 }
 
 /** What one committed batch changed. */
@@ -81,27 +117,39 @@ function contentOf(event: Event): string {
   return `${entity.type}/${entity.id} ${changed}`;
 }
 
-function observePeers(peers: Peers, say: (what: string) => void): Peers {
-  /** By receiver and kind: the last notification. Repeated ones are left out. */
-  const notified = new Map<string, string>();
+/** A region repeats these requests until the response changes. */
+const polledKinds: readonly Request['kind'][] = ['database', 'join', 'removal'];
+
+function observePeers(peers: Peers, say: (what: string) => void, isServing: () => boolean): Peers {
+  /** By subject: the last line. */
+  const said = new Map<string, string>();
+  const sayUnlessRepeated = (subject: string, what: string): void => {
+    if (said.get(subject) !== what) say(what);
+    said.set(subject, what);
+  };
   return override(peers, {
     request: async (to, payload, millisMax) => {
       const request = decodeRequest(payload, testHashing);
-      say(`request to ${to}: ${requestText(request)}`);
+      // A region that serves asks every few seconds whether it was replaced.
+      if (request.kind === 'database' && isServing()) return peers.request(to, payload, millisMax);
+      const sayAbout = (part: 'request' | 'response', what: string): void =>
+        polledKinds.includes(request.kind)
+          ? sayUnlessRepeated(`${to} ${request.kind} ${part}`, what)
+          : say(what);
+      sayAbout('request', `request to ${to}: ${requestText(request)}`);
       try {
         const response = await peers.request(to, payload, millisMax);
-        say(`response of ${to}: ${responseText(decodeResponse(response, testHashing))}`);
+        sayAbout('response', `response of ${to}: ${responseText(decodeResponse(response, testHashing))}`);
         return response;
       } catch (error) {
-        if (error instanceof PeerUnavailable) say(`no response of ${to} to: ${requestText(request)}`);
+        if (error instanceof PeerUnavailable)
+          sayAbout('response', `no response of ${to} to: ${requestText(request)}`);
         throw error;
       }
     },
     notify: (to, payload) => {
       const notification = decodeNotification(payload, testHashing);
-      const text = notificationText(notification);
-      if (notified.get(`${to} ${notification.kind}`) !== text) say(`to ${to}: ${text}`);
-      notified.set(`${to} ${notification.kind}`, text);
+      sayUnlessRepeated(`${to} ${notification.kind}`, `to ${to}: ${notificationText(notification)}`);
       peers.notify(to, payload);
     },
     fetch: (to, range) => {
@@ -142,6 +190,16 @@ function requestText(request: Request): string {
       return `is ${request.type} strong or eventual?`;
     case 'read':
       return 'read from the leader';
+    case 'database':
+      return 'what do you know of my databases?';
+    case 'join': {
+      const { actor, replaces } = request.succession;
+      return [`accept ${actor} in place of ${replaces.join()}`, ...request.lastSeqs.map(endText)].join('; ');
+    }
+    case 'removal':
+      return `have you removed ${request.region}?`;
+    case 'types':
+      return `describe ${request.names.join()}`;
     default:
       return request.kind;
   }
@@ -164,6 +222,17 @@ function responseText(response: Response): string {
       return `decided as ${name(response.outcome.dot)}`;
     case 'values':
       return 'the values';
+    case 'database':
+      return `stored up to ${response.streams.map(name).join(' ') || 'nothing'}`;
+    case 'joined': {
+      const stored = [...response.stored].map(([actor, seq]) => name({ actor, seq })).sort();
+      const answer = response.isAccepted ? `yes, stored up to ${stored.join(' ')}` : 'not yet';
+      return [answer, ...response.lastSeqs.map(endText)].join('; ');
+    }
+    case 'types':
+      return response.types
+        .map((type) => `${type.name} has ${Object.keys(type.fields).join(', ')}`)
+        .join('; ');
     default:
       return response.kind;
   }
@@ -183,8 +252,11 @@ const positionName = ({ epoch, seq }: Position): string => `event ${seq} of ${ep
 
 const epochName = (epoch: Epoch): string => `epoch ${epoch.membership}.${epoch.counter}`;
 
-/** `us:3` for the third event of region us. Regions of a transcript never change their database. */
-const name = ({ actor, seq }: Dot): string => `${regionOf(actor)}:${seq}`;
+const endText = ([actor, seq]: readonly [Actor, number]): string =>
+  `${actor} ends with ${name({ actor, seq })}`;
+
+/** `us:3` for the third event of the first database of us, and `us~2:3` for that of its second one. */
+export const name = ({ actor, seq }: Dot): string => `${actor.replace(/~1$/, '')}:${seq}`;
 
 /** The same object with some methods replaced. */
 function override<T extends object>(target: T, methods: Partial<T>): T {

@@ -1,13 +1,17 @@
 import { boundedCounter, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
+import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
+import type { Region } from '@atoll/engine/region/build-region.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
+import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
-import { observeRegion } from './observe-region.js';
+import { snapshotOf } from '@atoll/simulation/world-steps.js';
+import { name, observeRegion, type Tell } from './observe-region.js';
 
 const regions = ['us', 'eu', 'ap'];
 const linkMillis = 20;
@@ -15,10 +19,10 @@ const linkMillis = 20;
 const settledMillis = 5_000;
 const options = { maxWaitMillis: 8_000 };
 
-const eventualType = (name: string, fields: Readonly<Record<string, Field>>): [string, EntityType] => [
-  name,
+const eventualType = (type: string, fields: Readonly<Record<string, Field>>): [string, EntityType] => [
+  type,
   {
-    name,
+    name: type,
     schemaVersion: 1,
     onDelete: 'update-wins',
     consistency: 'eventual',
@@ -26,15 +30,35 @@ const eventualType = (name: string, fields: Readonly<Record<string, Field>>): [s
   },
 ];
 
+const pageFields = { likes: { policy: counter() }, title: { policy: lastWriterWins() } };
+
 const types = new Map([
-  eventualType('page', { likes: { policy: counter() }, title: { policy: lastWriterWins() } }),
+  eventualType('page', pageFields),
   eventualType('stock', { units: { policy: boundedCounter({ min: 0 }) } }),
   ['payment', strongType('payment')],
 ]);
 
+/** What the command `deploy` declares. */
+const nextTypes = new Map([
+  ...types,
+  eventualType('page', { ...pageFields, color: { policy: lastWriterWins() } }),
+]);
+
 /** Begins a command. The indented lines after it are what the regions did. */
 const commandMark = '> ';
+/** Before a command: the transcript leaves out what the regions did. */
+const quietMark = 'quietly ';
 const outputIndent = '    ';
+
+/** The simulated regions of one transcript. */
+interface Stage {
+  readonly world: MemoryWorld;
+  readonly tell: Tell;
+  /** By region: what its next start declares. */
+  readonly releases: Map<string, EntityTypes>;
+  /** By region. */
+  readonly snapshots: Map<string, MemoryDatabase>;
+}
 
 /**
  * Runs the commands of a transcript with three simulated regions and one shard. Returns the transcript with what the regions
@@ -43,17 +67,28 @@ const outputIndent = '    ';
 export async function playTranscript(transcript: string): Promise<string> {
   let output: string[] = [];
   let beganMillis = 0;
-  const world = await MemoryWorld.started({
-    regions,
-    types,
-    shards: 1,
-    linkMillis,
-    observe: (region, ports) =>
-      observeRegion(region, ports, (...line) => record(ports.clock.monotonicMillis(), line)),
-  });
+  /** The first requests are sent before `world` is assigned. */
+  let hasBegun = false;
   const record = (nowMillis: number, [region, what]: readonly [string, string]): void => {
     output.push(`${outputIndent}${String(nowMillis - beganMillis).padStart(5)} ms  ${region}  ${what}`);
   };
+  const releases = new Map<string, EntityTypes>();
+  const world: MemoryWorld = await MemoryWorld.started({
+    regions,
+    types,
+    releases,
+    shards: 1,
+    linkMillis,
+    hasGuards: true,
+    observe: (region, ports) =>
+      observeRegion(region, ports, {
+        tell: (...line) => record(ports.clock.monotonicMillis(), line),
+        isServing: () => hasBegun && world.guarded(region).notServing() === undefined,
+      }),
+  });
+  const tell: Tell = (...line) => record(world.clock.monotonicMillis(), line);
+  const stage: Stage = { world, tell, releases, snapshots: new Map() };
+  hasBegun = true;
   await world.clock.advance(settledMillis);
   const played: string[] = [];
   for (const line of transcript.split('\n')) {
@@ -62,32 +97,84 @@ export async function playTranscript(transcript: string): Promise<string> {
     if (!line.startsWith(commandMark)) continue;
     output = [];
     beganMillis = world.clock.monotonicMillis();
-    const answer = await run(world, line.slice(commandMark.length));
-    if (answer) record(world.clock.monotonicMillis(), answer);
-    played.push(...output);
+    const command = line.slice(commandMark.length);
+    await run(stage, command.replace(quietMark, ''));
+    if (!command.startsWith(quietMark)) played.push(...output);
   }
   return played.join('\n');
 }
 
-/** Runs one command. Returns the region that answered a client, and the answer. */
-async function run(world: MemoryWorld, command: string): Promise<readonly [string, string] | undefined> {
+/** Runs one command: something that happens to a region, such as `cut us`, or a request to a region, such as `us read page/1`. */
+async function run(stage: Stage, command: string): Promise<void> {
+  const { world, tell, releases, snapshots } = stage;
   const [first = '', ...words] = command.split(' ');
+  const [region = '', ...rest] = words;
   switch (first) {
     case 'cut':
-      return void world.links.isolate(words[0]!, regions);
+      return world.links.isolate(region, rest.length > 0 ? rest : regions);
     case 'connect':
-      return void world.links.rejoin(words[0]!, regions);
+      return world.links.rejoin(region, regions);
     case 'wait':
-      return void (await world.clock.advance(Number(words[0])));
+      return world.clock.advance(Number(words[0]));
     case 'converge':
-      return void (await world.converged());
+      return world.converged();
+    case 'until':
+      return follow(stage, region, rest.join(' '));
+    case 'snapshot':
+      return void snapshots.set(region, snapshotOf(world, region));
+    case 'restore':
+      return world.restore(region, snapshots.get(region)!.restartServer());
+    case 'destroy':
+      world.links.isolate(region, regions);
+      return world.run(world.guarded(region).stop());
+    case 'deploy':
+      releases.set(region, nextTypes);
+      return world.restart(region);
   }
   assert(regions.includes(first), `unknown command in a transcript: ${command}`);
   try {
-    return [first, `answers the client: ${await world.run(request(world.region(first), words))}`];
+    const answer = await world.run(
+      operate(world.guarded(first), words) ?? request(world.region(first), words),
+    );
+    tell(first, `answers the client: ${answer}`);
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
-    return [first, `answers the client: ${error.code}`];
+    tell(first, `answers the client: ${error.code}`);
+  }
+}
+
+/** Lets time pass until a region has this state, and tells each change of its status. */
+async function follow({ world, tell }: Stage, region: string, state: string): Promise<void> {
+  let last = '';
+  const isReached = (): boolean => {
+    const status = statusOf(world.guarded(region));
+    if (status !== last) tell(region, `is ${status}`);
+    last = status;
+    return status === state;
+  };
+  await world.clock.until(isReached, `${region} is ${state}`);
+}
+
+/** The state of a region, and what it waits for. */
+function statusOf(region: Region): string {
+  const refusal = region.notServing();
+  if (!refusal) return 'serving';
+  const { state, step, waitsFor } = refusal.members as Partial<RegionStanding>;
+  const atStep = step ? `, at the step ${step}` : '';
+  return `${state}${atStep}${waitsFor?.length ? `, and waits for ${waitsFor.join(' and ')}` : ''}`;
+}
+
+/** Sends one request of an operator, such as `remove eu`; `undefined` for other requests. */
+function operate(region: Region, [action, other = '']: readonly string[]): Promise<string> | undefined {
+  switch (action) {
+    case 'status':
+      return Promise.resolve(statusOf(region));
+    case 'join':
+      return region.join(true).then(({ state, missing }) => `${state}; own events to fetch: ${missing}`);
+    case 'remove':
+      return region.process.removeRegion(other, true, options.maxWaitMillis).then(({ state }) => state);
+    default:
+      return undefined;
   }
 }
 
@@ -104,12 +191,7 @@ async function request(
     }
     case 'conflicts': {
       const conflicts = await region.conflicts({ entity: entityOf(target), limit: 10 });
-      return conflicts
-        .map(
-          ({ field, low, high }) =>
-            `${field}: ${low.actor.split('~')[0]}:${low.seq} or ${high.actor.split('~')[0]}:${high.seq}`,
-        )
-        .join();
+      return conflicts.map(({ field, low, high }) => `${field}: ${name(low)} or ${name(high)}`).join();
     }
     case 'lead':
       return `${(await region.handover(0, target, false)).region} leads`;
@@ -128,7 +210,7 @@ async function request(
         ...(key !== undefined && { mutationId: key.replace('key=', '') }),
       };
       const { dot, replayed } = await region.submit(command, options);
-      return `${replayed ? 'known already, ' : ''}version ${dot.actor.split('~')[0]}:${dot.seq}`;
+      return `${replayed ? 'known already, ' : ''}version ${name(dot)}`;
     }
   }
 }
