@@ -1,5 +1,4 @@
-import { randomUUID } from 'node:crypto';
-import { createRegionClient } from '@atoll/client/admin';
+import { connectAtoll } from '@atoll/client';
 import type { ConnectedAtoll, Operation } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 
@@ -12,27 +11,24 @@ export async function fill(
   region: string,
   entities: number,
 ): Promise<void> {
-  const { token } = atoll;
-  const client = createRegionClient({
-    region,
-    url: atoll.regions[region]!,
-    ...(token !== undefined && { token }),
+  const client = connectAtoll<typeof shop>({
+    regions: { [region]: atoll.regions[region]! },
+    nearest: region,
+    token: atoll.token,
   });
   let created = 0;
   const send = async (): Promise<void> => {
     while (created < entities) {
       const first = created;
       created += changesPerRequest;
-      const { outcomes } = await client.batch(
+      const outcomes = await client.session().batch(
         Array.from({ length: changesPerRequest }, (_, index) => ({
           type: 'cart',
           id: `filled-${first + index}`,
-          mutationId: randomUUID(),
-          operations: [{ field: 'coupon', op: 'set', value: 'spring' }],
+          change: { field: 'coupon', op: 'set', value: 'spring' },
         })),
       );
-      const failed = outcomes.find((outcome) => 'problem' in outcome);
-      if (failed) throw new Error(`an entity could not be created: ${JSON.stringify(failed)}`);
+      for (const outcome of outcomes) if (!outcome.ok) throw outcome.error;
     }
   };
   await Promise.all(Array.from({ length: requestsMax }, send));

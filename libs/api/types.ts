@@ -25,9 +25,9 @@ export interface FieldOperation {
 export interface Change {
   readonly operations: readonly FieldOperation[];
   /** Version that the client read. Required for a field with siblings. */
-  readonly observed?: string;
+  readonly observed?: string | undefined;
   /** Why the change is made, at most 500 characters. The history shows it. */
-  readonly note?: string;
+  readonly note?: string | undefined;
 }
 
 /** One change of a batch. */
@@ -248,20 +248,20 @@ export interface ConflictCount {
 }
 
 export interface ConflictQuery {
-  readonly type?: string;
+  readonly type?: string | undefined;
   /** Id of an entity; needs `type`. */
-  readonly id?: string;
+  readonly id?: string | undefined;
   /** A field, or `*` for deletes; needs `type` and `unresolved`. */
-  readonly field?: string;
+  readonly field?: string | undefined;
   /**
    * Who decides: a `person`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. Needs
    * `unresolved`.
    */
-  readonly decision?: 'person' | 'rule';
-  readonly unresolved?: boolean;
+  readonly decision?: 'person' | 'rule' | undefined;
+  readonly unresolved?: boolean | undefined;
   /** `next` of the previous page, in the same region. */
-  readonly after?: string;
-  readonly limit?: number;
+  readonly after?: string | undefined;
+  readonly limit?: number | undefined;
 }
 
 export type WriteState =

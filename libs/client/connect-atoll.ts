@@ -1,8 +1,8 @@
 import { AtollError } from './errors.js';
 import { Failover } from './failover.js';
 import { createRegionClient, type RegionClient } from './region-client.js';
-import type { SessionOptions } from './session-context.js';
-import { createSession, type Session } from './session.js';
+import type { SessionOptions } from './session/session-context.js';
+import { createSession, type Session } from './session/session.js';
 
 export interface AtollOptions {
   /** Base URL of each region, for example `{ us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' }`. */
@@ -24,8 +24,6 @@ export interface AtollOptions {
 export interface AtollClient<D = unknown> {
   /** Start one for each request or person. */
   session(options?: SessionOptions): Session<D>;
-  /** Clients of the single regions, for everything else: conflicts, history, operations. */
-  readonly regions: Readonly<Record<string, RegionClient>>;
   /** Whether any region serves. */
   isReady(): Promise<boolean>;
   close(): void;
@@ -35,13 +33,8 @@ const connectMillisDefault = 300;
 const timeoutMillisDefault = 15_000;
 
 /** Sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
-export function connectAtoll<D = unknown>({
-  regions: urls,
-  nearest,
-  token,
-  connectMillis = connectMillisDefault,
-  timeoutMillis = timeoutMillisDefault,
-}: AtollOptions): AtollClient<D> {
+export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D> {
+  const { regions: urls, nearest, token } = options;
   if (urls[nearest] === undefined) {
     const known = Object.keys(urls).join(', ');
     throw invalid(`nearest is "${nearest}", which is not one of the regions: ${known}`);
@@ -50,19 +43,25 @@ export function connectAtoll<D = unknown>({
     if (!/^https?:$/.test(protocolOf(url)))
       throw invalid(`the address of region ${region} is not a URL like http://atoll.${region}:7410: ${url}`);
   }
-  const regions = Object.fromEntries(
-    Object.entries(urls).map(([region, url]) => [
-      region,
-      createRegionClient({ region, url, ...(token !== undefined && { token }) }),
-    ]),
+  const regions = Object.entries(urls).map(([region, url]) =>
+    createRegionClient({ region, url, ...(token !== undefined && { token }) }),
   );
-  const byDistance = Object.values(regions).toSorted(
-    (a, b) => Number(b.region === nearest) - Number(a.region === nearest),
-  );
+  return combineRegions(regions, options);
+}
+
+/** Makes one client of the clients of single regions. Its `close` closes them. */
+export function combineRegions<D>(
+  regions: readonly RegionClient[],
+  {
+    nearest,
+    connectMillis = connectMillisDefault,
+    timeoutMillis = timeoutMillisDefault,
+  }: Omit<AtollOptions, 'regions' | 'token'>,
+): AtollClient<D> {
+  const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));
   const failover = new Failover(byDistance, { connectMillis, timeoutMillis });
   return {
     session: (options) => createSession<D>(failover, options),
-    regions,
     async isReady() {
       const ready = await Promise.all(byDistance.map((region) => failover.check(region)));
       return ready.includes(true);

@@ -1,29 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NoResponse, RequestRefused } from './errors.js';
-import type { Problem } from '@atoll/api/types.js';
+import type { AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
+import { decideRetry, noAttempts, showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { backoffMillis, classifyFailure } from './retry.js';
 
 /** A region that is down is asked at most this often whether it serves again. */
 const probeIntervalMillis = 1_000;
-
-/** Errors that pass in the region where they occurred. Another region would store the same command a second time. */
-const passInSameRegion: ReadonlySet<string> = new Set([
-  'owner_moved',
-  'type_moving',
-  'escrow_lapsed',
-  'not_yet_stable',
-  'acks_incomplete',
-]);
-
-/** The regions that a final refusal names, because they may accept the same command. */
-function regionsNamedIn(error: Error): readonly string[] {
-  if (!(error instanceof RequestRefused) || error.code !== 'insufficient_rights') return [];
-  return (error.problem as Problem & { readonly regions?: readonly string[] }).regions ?? [];
-}
-
-/** Errors of a region that does not serve at all for the moment. */
-const regionIsDown: ReadonlySet<string> = new Set(['unavailable', 'database_replaced']);
 
 /**
  * Limits how often calls are sent again while regions are overloaded, as the retry throttling of gRPC does: a call that was sent
@@ -56,7 +38,7 @@ class RetryBudget {
  *        a health request succeeds; one is sent with the next call, at most once a second
  * ```
  */
-interface Member {
+interface Target {
   readonly client: RegionClient;
   isDown: boolean;
   probedMillis: number;
@@ -75,16 +57,25 @@ export interface FailoverOptions {
   readonly timeoutMillis: number;
 }
 
+interface CallRules {
+  /** The only region that can accept the call. Without effect if the client does not have that region. */
+  readonly onlyRegion?: string | undefined;
+  /** Whether the caller handles an error that could pass. */
+  readonly isFinal?: (error: AtollError) => boolean;
+}
+
 /** Sends calls to the nearest region that serves. The first region is the nearest. */
 export class Failover {
-  private readonly members: readonly Member[];
+  private readonly targets: readonly Target[];
+  private readonly names: readonly string[];
   private readonly retryBudget = new RetryBudget();
 
   constructor(
     regions: readonly RegionClient[],
     private readonly options: FailoverOptions,
   ) {
-    this.members = regions.map((client) => ({
+    this.names = regions.map(({ region }) => region);
+    this.targets = regions.map((client) => ({
       client,
       isDown: false,
       probedMillis: -Infinity,
@@ -94,75 +85,67 @@ export class Failover {
   }
 
   get isAnyDown(): boolean {
-    return this.members.some(({ isDown }) => isDown);
+    return this.targets.some(({ isDown }) => isDown);
   }
 
   /** The region that the next call is sent to. */
   get current(): RegionClient {
-    return this.choose(new Set()).client;
+    return this.choose(this.names).client;
   }
 
   /** All regions that serve, as far as is known, the nearest first. */
   get serving(): readonly RegionClient[] {
-    return this.members.filter(({ isDown }) => !isDown).map(({ client }) => client);
+    return this.targets.filter(({ isDown }) => !isDown).map(({ client }) => client);
   }
 
   /** The other regions. */
   get down(): readonly RegionClient[] {
-    return this.members.filter(({ isDown }) => isDown).map(({ client }) => client);
+    return this.targets.filter(({ isDown }) => isDown).map(({ client }) => client);
   }
 
   /**
-   * Repeats a call, in other regions too, until it succeeds or fails for good. A call that needs units of a bounded counter is
-   * also sent to the other regions that may have some.
+   * Repeats a call, in other regions too, until it succeeds or `decideRetry` ends it.
    *
    * @param send must have the same effect however often and wherever it is sent
-   * @param isFinal whether the caller handles an error that could pass
    * @throws AtollError the last error at the deadline; `overloaded` when too many calls were repeated
    */
   async call<T>(
     send: (region: RegionClient, signal: AbortSignal) => Promise<T>,
-    isFinal: (error: Error) => boolean = () => false,
+    { onlyRegion, isFinal }: CallRules = {},
   ): Promise<T> {
     const deadline = performance.now() + this.options.timeoutMillis;
-    const failed = new Set<Member>();
-    /** Regions that refused the call for good, or cannot accept it. */
-    const refused = new Set<Member>();
-    let refusal: Error | undefined;
+    const regions = onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names;
+    let next = { regions, attempts: noAttempts };
     for (let tries = 1; ; tries += 1) {
-      const member = this.choose(new Set([...failed, ...refused]));
+      const target = this.choose(next.regions);
       try {
-        const result = await this.watch(member, send, deadline);
-        member.respondedMillis = performance.now();
+        const result = await this.watch(target, send, deadline);
+        target.respondedMillis = performance.now();
         this.retryBudget.succeeded();
         return result;
       } catch (thrown) {
-        const { error, retryable } = classifyFailure(thrown);
-        const code = error instanceof RequestRefused ? error.code : undefined;
-        if (code === undefined || regionIsDown.has(code)) member.isDown = true;
-        else member.respondedMillis = performance.now();
-        if (code === 'overloaded' || (error instanceof NoResponse && error.wasSent))
-          this.retryBudget.failed();
-        if (code === 'overloaded' && this.retryBudget.isSpent) throw error;
-        if (isFinal(error)) throw error;
-        const stays = code !== undefined && passInSameRegion.has(code);
-        if (!retryable) {
-          const others = regionsNamedIn(error);
-          for (const other of this.members)
-            if (other === member || (refusal === undefined && !others.includes(other.client.region)))
-              refused.add(other);
-          refusal ??= error;
-        } else if (!stays) failed.add(member);
-        // Regions that are down have no units to give.
-        if (refusal !== undefined && this.members.every((other) => refused.has(other) || other.isDown))
-          throw refusal;
-        if (retryable && performance.now() > deadline) throw refusal ?? error;
-        if (stays || this.members.every((other) => failed.has(other) || refused.has(other))) {
-          failed.clear();
-          await sleep(backoffMillis(tries));
-        }
+        const { error } = classifyFailure(thrown);
+        this.recordFailure(target, error);
+        if (isFinal?.(error) === true) throw error;
+        const decision = decideRetry(next.attempts, {
+          error,
+          region: target.client.region,
+          regions,
+          down: this.down.map(({ region }) => region),
+          isBudgetSpent: this.retryBudget.isSpent,
+          isPastDeadline: performance.now() > deadline,
+        });
+        if (decision.kind === 'fail') throw decision.error;
+        if (decision.kind === 'pause') await sleep(backoffMillis(tries));
+        next = decision;
       }
     }
+  }
+
+  private recordFailure(target: Target, error: AtollError): void {
+    if (showsRegionDown(error)) target.isDown = true;
+    else target.respondedMillis = performance.now();
+    if (wasSentInVain(error)) this.retryBudget.failed();
   }
 
   /**
@@ -172,39 +155,38 @@ export class Failover {
    * @param ageMillisMax age of an earlier health request whose success is sufficient
    */
   async check(region: RegionClient, ageMillisMax = 0): Promise<boolean> {
-    const member = this.members.find(({ client }) => client === region);
-    if (member === undefined) throw new Error(`${region.region} is not a region of this client`);
-    if (performance.now() - member.readyMillis < ageMillisMax) return true;
-    member.check ??= this.sendCheck(member).finally(() => (member.check = undefined));
-    return member.check;
+    const target = this.targets.find(({ client }) => client === region);
+    if (target === undefined) throw new Error(`${region.region} is not a region of this client`);
+    if (performance.now() - target.readyMillis < ageMillisMax) return true;
+    target.check ??= this.sendCheck(target).finally(() => (target.check = undefined));
+    return target.check;
   }
 
-  private async sendCheck(member: Member): Promise<boolean> {
+  private async sendCheck(target: Target): Promise<boolean> {
     const sentMillis = performance.now();
-    const isReady = await member.client.isReady(this.options.connectMillis);
-    if (isReady === true) member.readyMillis = performance.now();
+    const isReady = await target.client.isReady(this.options.connectMillis);
+    if (isReady === true) target.readyMillis = performance.now();
     // In a region that is slow under load, health requests are late as well. It responds to other calls in the meantime.
-    const isSilent = isReady === undefined && member.respondedMillis < sentMillis;
-    member.isDown = isReady === false || isSilent;
-    return !member.isDown;
+    const isSilent = isReady === undefined && target.respondedMillis < sentMillis;
+    target.isDown = isReady === false || isSilent;
+    return !target.isDown;
   }
 
-  /** The nearest region that serves and has not failed. If all are down, the nearest that has not failed. */
-  private choose(failed: ReadonlySet<Member>): Member {
-    const [first, ...others] = this.members.filter((member) => !failed.has(member));
-    if (first === undefined) throw new Error('a client needs at least one region');
-    for (const member of [first, ...others]) {
-      if (!member.isDown) return member;
-      this.probe(member);
-    }
-    return first;
+  /** The nearest of these regions that serves. If all are down, the nearest. */
+  private choose(regions: readonly string[]): Target {
+    // Also regions behind the chosen one: they may have units, a page or an earlier attempt.
+    for (const target of this.targets) if (target.isDown) this.probe(target);
+    const allowed = this.targets.filter(({ client }) => regions.includes(client.region));
+    const chosen = allowed.find(({ isDown }) => !isDown) ?? allowed[0];
+    if (chosen === undefined) throw new Error('a client needs at least one region');
+    return chosen;
   }
 
-  private probe(member: Member): void {
+  private probe(target: Target): void {
     const now = performance.now();
-    if (now - member.probedMillis < probeIntervalMillis) return;
-    member.probedMillis = now;
-    void this.check(member.client);
+    if (now - target.probedMillis < probeIntervalMillis) return;
+    target.probedMillis = now;
+    void this.check(target.client);
   }
 
   /**
@@ -214,7 +196,7 @@ export class Failover {
    * @throws NoResponse
    */
   private async watch<T>(
-    { client }: Member,
+    { client }: Target,
     send: (region: RegionClient, signal: AbortSignal) => Promise<T>,
     deadline: number,
   ): Promise<T> {
@@ -229,7 +211,7 @@ export class Failover {
         // The response may have arrived in the meantime.
         return response;
       }
-      for (const member of this.members) this.probe(member);
+      for (const target of this.targets) this.probe(target);
     }
     return response;
   }

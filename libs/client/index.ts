@@ -1,9 +1,26 @@
 export { connectAtoll, type AtollClient, type AtollOptions } from './connect-atoll.js';
-export type { SessionOptions } from './session-context.js';
-export type * from './session.js';
-export type { Units } from './take-units.js';
 export * from './errors.js';
-export { guard, validated, type GuardedClient } from './guarded-client.js';
 export { newMutationId, type RepeatableRequest } from './mutation-id.js';
-export { withReservation } from './with-reservation.js';
-export type { IncompleteWrite, Problem } from '@atoll/api/types.js';
+export type { BatchOutcome } from './session/batch.js';
+export type { Written } from './session/changes.js';
+export type { Changed, EntityApi } from './session/entities.js';
+export type {
+  Conflict,
+  ConflictPage,
+  EntityPage,
+  HistoryEntry,
+  HistoryPage,
+  Read,
+  StrongRead,
+} from './session/reads.js';
+export type { SessionOptions } from './session/session-context.js';
+export {
+  guard,
+  type BatchChange,
+  type GuardedSession,
+  type Session,
+  type TransactionChange,
+} from './session/session.js';
+export type { Units } from './session/take-units.js';
+export type { ReservationOutcome } from './session/with-reservation.js';
+export type { ConflictSide, IncompleteWrite, Problem } from '@atoll/api/types.js';

@@ -25,13 +25,13 @@ import type {
 
 export interface CallOptions {
   /** Session token of the last response. The region waits until it has applied everything that the token covers. */
-  readonly session?: string;
+  readonly session?: string | undefined;
   /** Maximum wait in the region. Default: that of the region, 5 s. */
-  readonly maxWaitMillis?: number;
+  readonly maxWaitMillis?: number | undefined;
   /** Ends the call, which then fails with NoResponse. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
   /** `Atoll-Consistency`, for example `bounded;max=2000ms;else=refuse`. Default: `session` with a token, else `eventual`. */
-  readonly consistency?: string;
+  readonly consistency?: string | undefined;
 }
 
 export interface AcksOptions extends CallOptions {
@@ -39,16 +39,21 @@ export interface AcksOptions extends CallOptions {
    * `Atoll-Acks`: `local`, `1`, `majority` or `all`. Default: `local`, and `majority` for strong types. If the acknowledgements
    * do not arrive in time, the call fails with `acks_incomplete` (see `incompleteWrite`).
    */
-  readonly acks?: string;
+  readonly acks?: string | undefined;
 }
 
 export interface WriteOptions extends AcksOptions {
   /** Created once per command and sent with every attempt. */
   readonly mutationId: string;
   /** The write fails unless the entity has this version, or with `*` unless it exists. */
-  readonly ifMatch?: string;
+  readonly ifMatch?: string | undefined;
   /** `*`: the write fails if the entity exists. */
-  readonly ifNoneMatch?: '*';
+  readonly ifNoneMatch?: '*' | undefined;
+}
+
+interface PageQuery {
+  readonly after?: string | undefined;
+  readonly limit?: number | undefined;
 }
 
 /** One process of one region, over HTTP. Every method throws RequestRefused or NoResponse. */
@@ -58,7 +63,7 @@ export interface RegionClient {
   read(entity: EntityRef, options?: CallOptions): Promise<EntityRead>;
   /** At most 500 ids. One entry per id, in the same order. */
   readMany(type: string, ids: readonly string[], options?: CallOptions): Promise<EntityPage>;
-  list(type: string, page: { readonly after?: string; readonly limit: number }): Promise<EntityPage>;
+  list(type: string, page: PageQuery, options?: CallOptions): Promise<EntityPage>;
   change(entity: EntityRef, change: Change, options: WriteOptions): Promise<WriteResult>;
   remove(entity: EntityRef, options: WriteOptions): Promise<WriteResult>;
   /** Not atomic. One outcome per change, in the same order. */
@@ -66,16 +71,16 @@ export interface RegionClient {
   /** Atomic. At most 100 entities of strong types that share a partition key. */
   transact(
     changes: readonly TransactionChange[],
-    options: Omit<WriteOptions, 'ifMatch' | 'ifNoneMatch'>,
+    options: Omit<WriteOptions, 'ifMatch' | 'ifNoneMatch'> & { readonly note?: string | undefined },
   ): Promise<TransactionResult>;
   /** Newest first. */
-  history(entity: EntityRef, page: { readonly limit: number; readonly after?: string }): Promise<HistoryPage>;
+  history(entity: EntityRef, page: PageQuery, options?: Pick<CallOptions, 'signal'>): Promise<HistoryPage>;
   /** The declared entity types. */
   types(): Promise<readonly EntityTypeDescription[]>;
-  conflicts(query: ConflictQuery): Promise<ConflictPage>;
+  conflicts(query: ConflictQuery, options?: Pick<CallOptions, 'signal'>): Promise<ConflictPage>;
   /** Open conflicts of each field that has some, most entities first. */
   conflictSummary(): Promise<readonly ConflictCount[]>;
-  conflict(id: string): Promise<Conflict>;
+  conflict(id: string, options?: Pick<CallOptions, 'signal'>): Promise<Conflict>;
   resolve(id: string, change: Change, options: WriteOptions): Promise<WriteResult>;
   writeStatus(mutationId: string, options?: CallOptions): Promise<WriteStatus>;
   /** A token that covers everything the region has stored. */
@@ -192,8 +197,10 @@ function reads(
       const path = `/v1/entities/${encodeURIComponent(type)}/get`;
       return json<EntityPage>({ method: 'POST', path, body: { ids }, ...(options ? { options } : {}) });
     },
-    list: (type, page) => get<EntityPage>(`/v1/entities/${encodeURIComponent(type)}?${queryOf(page)}`),
-    history: (entity, page) => get<HistoryPage>(`${entityPath(entity)}/history?${queryOf(page)}`),
+    list: (type, page, options) =>
+      get<EntityPage>(`/v1/entities/${encodeURIComponent(type)}?${queryOf({ ...page })}`, options),
+    history: (entity, page, options) =>
+      get<HistoryPage>(`${entityPath(entity)}/history?${queryOf({ ...page })}`, options),
     writeStatus: (mutationId, options) =>
       get<WriteStatus>(`/v1/writes/${encodeURIComponent(mutationId)}`, options),
   };
@@ -246,7 +253,7 @@ function writes(json: JsonCall): Pick<RegionClient, 'change' | 'remove' | 'batch
       return json<TransactionResult>({
         method: 'POST',
         path: '/v1/transactions',
-        body: { changes },
+        body: { changes, note: options.note },
         headers,
         options,
       });
@@ -268,10 +275,10 @@ function conflictCalls(
   get: JsonGet,
 ): Pick<RegionClient, 'conflicts' | 'conflictSummary' | 'conflict' | 'resolve'> {
   return {
-    conflicts: (query) => get<ConflictPage>(`/v1/conflicts?${queryOf({ ...query })}`),
+    conflicts: (query, options) => get<ConflictPage>(`/v1/conflicts?${queryOf({ ...query })}`, options),
     conflictSummary: async () =>
       (await get<{ readonly fields: readonly ConflictCount[] }>('/v1/conflicts/summary')).fields,
-    conflict: (id) => get<Conflict>(`/v1/conflicts/${encodeURIComponent(id)}`),
+    conflict: (id, options) => get<Conflict>(`/v1/conflicts/${encodeURIComponent(id)}`, options),
     resolve(id, body, options) {
       const path = `/v1/conflicts/${encodeURIComponent(id)}/resolve`;
       return json<WriteResult>({ method: 'POST', path, body, headers: writeHeaders(options), options });

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NoResponse, RequestRefused } from './errors.js';
+import { NoResponse, RequestRefused, type AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import type { WriteResult } from '@atoll/api/types.js';
 
@@ -27,7 +27,8 @@ const pauseMillisFirst = 20;
 const pauseMillisMax = 1_000;
 
 /**
- * Sends a command until its outcome is known, first to the first region, then to the others in turn.
+ * Sends a command until its outcome is known, first to the first region, then to the others in turn. For checkers, which choose
+ * the regions and record each attempt. A session repeats its writes by itself.
  *
  * @param send must use the same mutation id in every attempt, so that the command is executed at most once
  */
@@ -59,7 +60,7 @@ export async function retryWrite(
 
 /** Whether a failed attempt can be repeated, and whether it may have been executed. Rethrows other errors. */
 export function classifyFailure(error: unknown): {
-  readonly error: Error;
+  readonly error: AtollError;
   readonly retryable: boolean;
   readonly mayHaveExecuted: boolean;
 } {

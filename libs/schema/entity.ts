@@ -7,13 +7,15 @@ import type { PartitionRule } from '@atoll/core/events/sharding.js';
 
 export type Fields = Readonly<Record<string, FieldDeclaration>>;
 
+type Consistency = 'eventual' | 'strong';
+
 /**
  * Options of an entity type.
  *
  * Once events are stored, the policies of their fields, `onDelete`, `consistency` and `partitionBy` must not change. A region does
  * not start with a declaration that cannot read its stored events (`docs/reference/deploys.md`).
  */
-export interface EntityOptions<F extends Fields> {
+export interface EntityOptions<F extends Fields, C extends Consistency = Consistency> {
   readonly fields: F;
   /**
    * Effect of a delete on concurrent updates. `update-wins` (default): the delete removes only the updates
@@ -24,7 +26,7 @@ export interface EntityOptions<F extends Fields> {
    * `eventual` (default): every region accepts writes at any time. `strong`: linearizable; one region at a
    * time accepts writes, and a majority must store them (PROTOCOL §8).
    */
-  readonly consistency?: 'eventual' | 'strong';
+  readonly consistency?: C;
   /**
    * Strong types only: the fewest acks that a write may request with `Atoll-Acks`. Default: a majority. A
    * write with fewer is answered before it is decided. It is not linearizable, and a new leader may discard
@@ -44,10 +46,10 @@ export interface EntityOptions<F extends Fields> {
   readonly schemaVersion?: number;
 }
 
-export interface EntityDeclaration<F extends Fields = Fields> {
+export interface EntityDeclaration<F extends Fields = Fields, C extends Consistency = Consistency> {
   readonly fields: F;
   readonly onDelete: DeleteRule;
-  readonly consistency: 'eventual' | 'strong';
+  readonly consistency: C;
   readonly acks?: 'local' | '1';
   readonly schemaVersion: number;
   readonly partitionBy?: PartitionRule;
@@ -78,7 +80,9 @@ const schemaVersionMax = 1_000_000;
  *
  * @throws DeclarationError if an option is invalid
  */
-export function entity<const F extends Fields>(options: EntityOptions<F>): EntityDeclaration<F> {
+export function entity<const F extends Fields, C extends Consistency = 'eventual'>(
+  options: EntityOptions<F, C>,
+): EntityDeclaration<F, NoInfer<C>> {
   const { fields, onDelete = 'update-wins', consistency = 'eventual', schemaVersion = 1 } = options;
   const { acks, partitionBy } = options;
   if (onDelete !== 'update-wins' && onDelete !== 'delete-wins') {
@@ -115,7 +119,7 @@ export function entity<const F extends Fields>(options: EntityOptions<F>): Entit
   return {
     fields,
     onDelete,
-    consistency,
+    consistency: consistency as C,
     schemaVersion,
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),

@@ -1,13 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AtollError, connectAtoll, type Session } from '@atoll/client';
+import { AtollError, type Session } from '@atoll/client';
 import {
   awaitConvergence,
+  createRegionClient,
   handOverAll,
   joinRegion,
   NotConverged,
   removeRegion,
   type RegionClient,
 } from '@atoll/client/admin';
+import { combineRegions } from '@atoll/client/internal';
 
 /** Regions that are running, wherever that is. `D` is the type of the declaration. */
 export interface ConnectedAtoll<D = unknown, Region extends string = string> {
@@ -48,13 +50,13 @@ export function connectRegions<D, Region extends string>(
   token: string | undefined,
 ): { readonly atoll: ConnectedAtoll<D, Region>; readonly close: () => void } {
   const regions = Object.keys(urls) as Region[];
-  const clients = regions.map((region) =>
-    connectAtoll<D>({ regions: { [region]: urls[region] }, nearest: region, token }),
+  const regionClients = regions.map((region) =>
+    createRegionClient({ region, url: urls[region], ...(token !== undefined && { token }) }),
   );
+  const clients = regionClients.map((client) => combineRegions<D>([client], { nearest: client.region }));
   const sessions = Object.fromEntries(
     regions.map((region, index) => [region, clients[index]?.session()]),
   ) as Record<Region, Session<D>>;
-  const regionClients = clients.flatMap((client) => Object.values(client.regions));
   const clientOf = (name: Region): RegionClient => {
     const found = regionClients.find(({ region }) => region === name);
     if (found === undefined)

@@ -1,110 +1,22 @@
-import { once } from 'node:events';
-import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import {
   connectAtoll,
   newMutationId,
   NoResponse,
   RequestRefused,
   type AtollClient,
-  type AtollOptions,
   type RepeatableRequest,
-  type Session,
 } from '@atoll/client';
-import type { RegionClient } from '@atoll/client/admin';
-import type { Writable } from '@atoll/core/encoding/collections.js';
-import type { apiDeclaration } from './declaration.js';
-import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
-
-/** A TCP proxy in front of a region. It can stop to respond, as a lost host does, or refuse connections, as a stopped process does. */
-class Door {
-  private readonly sockets = new Set<Socket>();
-  private isStalled = false;
-  private server: Server | undefined;
-  private port = 0;
-
-  constructor(private readonly target: number) {}
-
-  get url(): string {
-    return `http://127.0.0.1:${this.port}`;
-  }
-
-  async open(): Promise<void> {
-    this.isStalled = false;
-    if (this.server) return;
-    this.server = createServer((inbound) => {
-      const outbound = connect(this.target, '127.0.0.1');
-      for (const [from, to] of [
-        [inbound, outbound],
-        [outbound, inbound],
-      ] as const) {
-        this.sockets.add(from);
-        from.on('data', (data) => void (this.isStalled || to.write(data)));
-        from.on('error', () => to.destroy());
-        from.on('close', () => {
-          this.sockets.delete(from);
-          to.destroy();
-        });
-      }
-    });
-    this.server.listen(this.port, '127.0.0.1');
-    await once(this.server, 'listening');
-    this.port = (this.server.address() as AddressInfo).port;
-  }
-
-  stall(): void {
-    this.isStalled = true;
-  }
-
-  async close(): Promise<void> {
-    for (const socket of this.sockets) socket.destroy();
-    const { server } = this;
-    this.server = undefined;
-    if (server === undefined) return;
-    server.close();
-    await once(server, 'close');
-  }
-}
+import { apiDeclaration } from './declaration.js';
+import { useTwoRegions } from './two-regions.js';
 
 type Shop = typeof apiDeclaration;
 
-let servers: MemoryApiServers;
-const doors = {} as Record<'us' | 'eu', Door>;
-const clients: AtollClient<Shop>[] = [];
-beforeAll(async () => {
-  servers = await MemoryApiServers.started();
-  for (const region of ['us', 'eu'] as const) {
-    doors[region] = new Door(Number(new URL((await servers.listen(region)).base).port));
-    await doors[region].open();
-  }
-}, apiServerStartMillisMax);
-afterEach(async () => {
-  for (const client of clients.splice(0)) client.close();
-  servers.heal();
-  await Promise.all(Object.values(doors).map((door) => door.open()));
-});
-afterAll(async () => {
-  await Promise.all(Object.values(doors).map((door) => door.close()));
-  await servers?.stop();
-}, apiServerStartMillisMax);
-
-function client(
-  nearest: 'us' | 'eu',
-  options: Partial<Pick<AtollOptions, 'connectMillis' | 'timeoutMillis'>> = {},
-): AtollClient<Shop> {
-  const regions = { us: doors.us.url, eu: doors.eu.url };
-  const connected = connectAtoll<Shop>({ regions, nearest, ...options });
-  clients.push(connected);
-  return connected;
-}
+const { servers, doors, client, regionOf, everywhere } = useTwoRegions(apiDeclaration);
 
 /** A request of one person, whose repetitions all have the same content. */
 const request = (key: string): RepeatableRequest => ({ key, person: 'ann', content: ['POST', '/checkout'] });
-
-/** The client of one region, whose methods a test can replace. */
-const regionOf = (atoll: AtollClient<Shop>, region: 'us' | 'eu') =>
-  atoll.regions[region] as Writable<RegionClient>;
 
 /** A method that also calls `note`. */
 const before =
@@ -118,14 +30,6 @@ let ids = 0;
 const newId = (): string => `client-${(ids += 1)}`;
 const add = (key: string, by: number) =>
   ({ field: 'lines', op: 'at', key, then: { op: 'increment', by } }) as const;
-
-/** What a read returns in each region, once both have everything that either has stored. */
-async function everywhere<T>(read: (session: Session<Shop>) => Promise<T>): Promise<readonly T[]> {
-  const both = [client('us'), client('eu')];
-  const { us, eu } = client('us').regions;
-  const token = (await Promise.all([us!.barrier(), eu!.barrier()])).join();
-  return Promise.all(both.map((atoll) => read(atoll.session({ token }))));
-}
 
 describe('a session', () => {
   it('reads its writes in every region', async () => {
@@ -395,6 +299,18 @@ describe('a client of several regions', () => {
       expect((await session.cart.read(id)).value?.lines).toEqual({ tea: 21 });
     },
   );
+
+  it('notices that a region is back although the nearest one serves', async () => {
+    const atoll = client('eu');
+    const us = regionOf(atoll, 'us');
+    await doors.us.close();
+    await atoll.isReady();
+    await doors.us.open();
+    let checks = 0;
+    us.isReady = before(us.isReady, () => (checks += 1));
+    await atoll.session().cart.read('x');
+    expect(checks).toBeGreaterThan(0);
+  });
 
   it('answers with "syncing" while the changes of a session are in a region that is out of reach', async () => {
     const session = client('eu').session();

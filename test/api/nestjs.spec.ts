@@ -57,6 +57,17 @@ async function* pages() {
     yield { page: pagesTaken, text: 'x'.repeat(10_000) };
 }
 
+/** Views two carts with one batch. Returns the number of events that the first one has then. */
+async function viewPair(session: Session<Shop>, id: string) {
+  const change = { field: 'views', op: 'increment', by: 1 } as const;
+  const outcomes = await session.batch([
+    { type: 'cart', id, change },
+    { type: 'cart', id: `${id}-2`, change },
+  ]);
+  const replayed = outcomes.every((outcome) => outcome.ok && outcome.written.replayed);
+  return { replayed, views: (await session.cart.history(id)).entries.length };
+}
+
 @Controller('carts')
 class CartsController {
   constructor(@InjectAtoll() private readonly atoll: AtollClient<Shop>) {}
@@ -65,6 +76,11 @@ class CartsController {
   async view(@Param('id') id: string, @AtollSession() session: Session<Shop>) {
     const { replayed } = await session.cart.change(id, { field: 'views', op: 'increment', by: 1 });
     return { replayed };
+  }
+
+  @Post(':id/pair')
+  viewPair(@Param('id') id: string, @AtollSession() session: Session<Shop>) {
+    return viewPair(session, id);
   }
 
   /** Both parts of a request can take effect or not: a change, and units. */
@@ -116,6 +132,11 @@ class CartsService {
   async view(@Payload() { id }: { readonly id: string }, @AtollSession() session: Session<Shop>) {
     const { replayed } = await session.cart.change(id, { field: 'views', op: 'increment', by: 1 });
     return { replayed, views: (await session.cart.read(id)).value?.views };
+  }
+
+  @GrpcMethod('Carts', 'ViewPair')
+  viewPair(@Payload() { id }: { readonly id: string }, @AtollSession() session: Session<Shop>) {
+    return viewPair(session, id);
   }
 
   @GrpcMethod('Carts', 'Fail')
@@ -171,6 +192,12 @@ describe('a Nest service with AtollModule', () => {
     expect((await send('POST', '/carts/b/views', headers)).body).toEqual({ replayed: false });
     expect((await send('POST', '/carts/b/views', headers)).body).toEqual({ replayed: true });
     expect((await send('GET', '/carts/b')).body).toMatchObject({ views: 1 });
+  });
+
+  it('counts the batch of a repeated request once', async () => {
+    const headers = { 'idempotency-key': 'pair-1' };
+    expect((await send('POST', '/carts/pair/pair', headers)).body).toEqual({ replayed: false, views: 1 });
+    expect((await send('POST', '/carts/pair/pair', headers)).body).toEqual({ replayed: true, views: 1 });
   });
 
   describe('with one idempotency key for several requests', () => {
@@ -376,7 +403,11 @@ describe('a gRPC service of @nestjs/microservices with AtollModule', () => {
   });
 
   /** Calls a method as a client without Nest does. */
-  function call(method: 'View' | 'Fail', request: object, headers: Readonly<Record<string, string>> = {}) {
+  function call(
+    method: 'View' | 'ViewPair' | 'Fail',
+    request: object,
+    headers: Readonly<Record<string, string>> = {},
+  ) {
     const { path, requestSerialize, responseDeserialize } = (
       loadSync(protoPath)['shop.Carts'] as grpc.ServiceDefinition
     )[method]!;
@@ -403,6 +434,13 @@ describe('a gRPC service of @nestjs/microservices with AtollModule', () => {
     await expect(call('View', { id: 'grpc' }, { 'atoll-session': 'not-a-token' })).rejects.toMatchObject({
       code: grpc.status.INVALID_ARGUMENT,
     });
+  });
+
+  it('counts the batch of a repeated call once', async () => {
+    const view = async () =>
+      (await call('ViewPair', { id: 'grpc-pair' }, { 'idempotency-key': 'grpc-3' })).body;
+    expect(await view()).toEqual({ replayed: false, views: 1 });
+    expect(await view()).toEqual({ replayed: true, views: 1 });
   });
 
   it('executes the calls of other persons, and with other messages, although their key is the same', async () => {

@@ -2,7 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAtoll } from '@atoll/client';
-import { findProblems, NotConverged, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, findProblems, NotConverged, type RegionClient } from '@atoll/client/admin';
 import type { ConnectedAtoll } from '../connected-atoll.js';
 import { startAtoll, type StartOptions, type TestAtoll } from '../start-atoll.js';
 import { countForks, findDifferences, pagesOf } from './differences.js';
@@ -101,14 +101,14 @@ export function drill<D = unknown, Region extends string = DefaultRegion>(
 }
 
 /** Finds mistakes that the types would show, before anything is started. @throws TypeError */
-export function checkPlan(
+export function checkPlan<D>(
   {
     perSecond,
     load,
     prepare,
     steps,
     expect,
-  }: Omit<Rehearsal<never, never>, 'steps' | 'prepare'> & {
+  }: Omit<Rehearsal<D, never>, 'steps' | 'prepare'> & {
     readonly prepare?: unknown;
     readonly steps: object;
   },
@@ -163,8 +163,11 @@ export async function rehearse<D, Atoll extends Pick<ConnectedAtoll, 'regions' |
       connectAtoll<D>({ regions: urls, nearest: region, token: atoll.token }),
     ]),
   );
-  const regions = [...clients].flatMap(([region, client]) => client.regions[region] ?? []);
-  const closers: (() => unknown)[] = [...clients.values()].map((client) => () => client.close());
+  const { token } = atoll;
+  const regions = Object.entries(urls).map(([region, url]) =>
+    createRegionClient({ region, url, ...(token !== undefined && { token }) }),
+  );
+  const closers: (() => unknown)[] = [...clients.values(), ...regions].map((client) => () => client.close());
   try {
     if (plan.prepare) {
       await requireHealth(regions);
@@ -223,10 +226,13 @@ async function prepareData<Atoll extends Pick<ConnectedAtoll, 'converged'>>(
   }
 }
 
+/** The part of a load that does not depend on the declaration. */
+type Measured = Pick<Load<unknown>, keyof Load<unknown>>;
+
 interface Measurement {
   readonly startedAt: string;
   readonly period: Period;
-  readonly load: Load<unknown>;
+  readonly load: Measured;
   readonly monitor: HealthMonitor;
   readonly marks: readonly StepMark[];
   /** A sentence if a step failed, or if the regions did not converge. */
@@ -334,7 +340,7 @@ async function requireHealth(regions: readonly RegionClient[]): Promise<void> {
  * @throws DrillRefused
  */
 async function holdUntilSteady(
-  load: Load<unknown>,
+  load: Measured,
   perSecond: number,
   hold: () => Promise<void>,
 ): Promise<number> {
@@ -351,7 +357,7 @@ async function holdUntilSteady(
   }
 }
 
-function requireSuccess(load: Load<unknown>): void {
+function requireSuccess(load: Measured): void {
   const errors = Object.entries(countErrors(load));
   if (errors.length === 0) return;
   throw new DrillRefused(
@@ -361,7 +367,7 @@ function requireSuccess(load: Load<unknown>): void {
 
 const errorsMax = 20;
 
-function countErrors({ samples }: Load<unknown>): Readonly<Record<string, number>> {
+function countErrors({ samples }: Measured): Readonly<Record<string, number>> {
   const counts = new Map<string, number>();
   for (const { error } of samples) {
     if (error === undefined) continue;

@@ -110,6 +110,7 @@ const writtenInUs = (mutationId: string): Written => ({
   type: 'cart',
   id: '1',
   version: '',
+  dot: '',
   mutationId,
   changed: true,
   replayed: false,

@@ -1,5 +1,5 @@
 import { Agent, request as sendHttp } from 'node:http';
-import { connectAtoll, newMutationId } from '@atoll/client';
+import { connectAtoll, type BatchOutcome } from '@atoll/client';
 import { GrpcTestClient } from '../../api/grpc-client.js';
 import { serveContender } from '../contender.js';
 import { documentId, documentLoad } from './documents.js';
@@ -82,15 +82,15 @@ export async function openRequester({ urls, region, grpc, documents }: Requester
     'client read': () => session.document.read(nextId()),
     'client write': () => session.document.change(nextId(), operation()),
     'client batch of reads': () => session.document.readMany(nextIds()),
-    'client batch of writes': async () =>
-      atoll.regions[region]?.batch(
-        nextIds().map((id) => ({
-          type: 'document',
-          id,
-          operations: [operation()],
-          mutationId: newMutationId(region),
-        })),
-      ),
+    'client batch of writes': async () => {
+      // A session sends the changes of one entity one after another.
+      const ids = new Set<string>();
+      while (ids.size < Math.min(requestBatch, documents)) ids.add(nextId());
+      const outcomes = await session.batch(
+        [...ids].map((id) => ({ type: 'document', id, change: operation() })),
+      );
+      for (const outcome of outcomes) if (!outcome.ok) throw outcome.error;
+    },
   } as const satisfies Readonly<Record<RequestKind, (target: string) => Promise<unknown>>>;
 
   return {
@@ -124,6 +124,7 @@ export type RequestKind =
   | `${'HTTP' | 'gRPC' | 'client'} ${'read' | 'write' | 'batch of reads' | 'batch of writes'}`;
 
 interface SessionOfDocuments {
+  batch(changes: readonly object[]): Promise<readonly BatchOutcome[]>;
   readonly document: {
     read(id: string): Promise<unknown>;
     readMany(ids: readonly string[]): Promise<unknown>;

@@ -40,9 +40,10 @@ export class SessionTokens {
   }
 
   /** @param sent the tokens that the request was sent with */
-  received(sent: string | undefined, token: string): void {
+  received(sent: string | undefined, token: string | null | undefined): void {
     for (const part of partsOf(sent)) this.tokens.delete(part);
-    if (token !== '') this.tokens.add(token);
+    // A response that has nothing to add returns the tokens as they were sent.
+    for (const part of partsOf(token ?? undefined)) this.tokens.add(part);
   }
 
   setAside(sent: string): void {

@@ -1,8 +1,15 @@
-import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
-import { originOf } from '@atoll/core/events/mutation-id.js';
-import { AtollError } from './errors.js';
-import type { Failover } from './failover.js';
-import { digestOf } from './mutation-id.js';
+import type { WriteResult } from '@atoll/api/types.js';
+import { AtollError } from '../errors.js';
+import { digestOf } from '../mutation-id.js';
+import {
+  checkKeyAge,
+  checkPurpose,
+  failureIn,
+  findWrite,
+  messageOf,
+  noteOf,
+  otherUnits,
+} from './earlier-attempt.js';
 import type { SessionContext } from './session-context.js';
 
 /** Units of a bounded counter, for example of a stock item. */
@@ -55,7 +62,7 @@ export async function takeUnits<T>(
     return { ...unit, spendId: context.mutationId(spendId), returnId: context.mutationId(returnId) };
   });
   if (first === undefined) return work();
-  if (expiresSoon(first.spendId)) await requireEarlierAttempt(context.failover, first.spendId);
+  await checkKeyAge(context.failover, first.spendId);
 
   const [earlier, taken] = await Promise.all([
     context.canBeRepeated
@@ -83,20 +90,6 @@ export async function takeUnits<T>(
   } catch (failure) {
     throw await giveBack(context, takenParts, failure);
   }
-}
-
-/** Regions refuse a mutation id 24 hours after the time in it, at the earliest. The last hour is for the steps of a request. */
-const firstAttemptAgeMillisMax = 23 * 3_600_000;
-
-function expiresSoon(mutationId: string): boolean {
-  return Date.now() - (originOf(mutationId)?.createdMillis ?? Infinity) > firstAttemptAgeMillisMax;
-}
-
-/** People choose their keys. With one that expires after the spend, the work would fail, and the units could never be given back. */
-async function requireEarlierAttempt(failover: Failover, spendId: string): Promise<void> {
-  if ((await findWrite(failover, spendId)).earlier !== undefined) return;
-  const detail = 'the idempotency key is older than 23 hours, so no units were taken; use a new key';
-  throw new AtollError('mutation_expired', detail, { retryable: false });
 }
 
 /** In an order that does not depend on that of the list, which can differ when the request is repeated. */
@@ -143,20 +136,6 @@ async function spend(
   return new AtollError('unavailable', detail, { retryable: true, cause: refusal });
 }
 
-function otherUnits(purpose: string, cause: AtollError): AtollError {
-  const detail = `an earlier attempt of the request took other units for ${purpose}; these were not taken`;
-  return new AtollError('mutation_reused', detail, { retryable: false, cause });
-}
-
-/** The note of an event has at most 500 characters. */
-const purposeLengthMax = 200;
-
-function checkPurpose(purpose: string): void {
-  if (typeof purpose === 'string' && purpose !== '' && purpose.length <= purposeLengthMax) return;
-  const detail = `the purpose of units has 1 to ${purposeLengthMax} characters, for example "order 17"`;
-  throw new AtollError('invalid_request', detail, { retryable: false });
-}
-
 /**
  * Gives units back, unless the failure is transient: the work may have been done then, and the units stay taken until the request
  * is repeated.
@@ -184,59 +163,7 @@ async function write(
 ): Promise<WriteResult> {
   const mutationId = op === 'spend' ? spendId : returnId;
   const change = { operations: [{ field, op, by }], note };
-  return context.write(type, mutationId, {}, (region, options) =>
-    region.change({ type, id }, change, options),
+  return context.write(type, {}, (region, call) =>
+    region.change({ type, id }, change, { ...call, mutationId }),
   );
-}
-
-/** A region that does not respond in this time is not waited for. */
-const lookupMillis = 1_000;
-
-/**
- * Asks all regions that serve for a write of an earlier attempt. Another one may have it, and the nearest may not have received it
- * yet.
- *
- * @returns the write, and the regions that did not answer
- */
-async function findWrite(
-  failover: Failover,
-  mutationId: string,
-): Promise<{ readonly earlier: WriteStatus | undefined; readonly silent: readonly string[] }> {
-  const silent = failover.down.map(({ region }) => region);
-  const found = await Promise.all(
-    failover.serving.map(async (region) => {
-      try {
-        return await region.writeStatus(mutationId, { signal: AbortSignal.timeout(lookupMillis) });
-      } catch (error) {
-        if (!(error instanceof AtollError)) throw error;
-        if (error.code === 'write_not_found') return undefined;
-        if (!error.retryable) throw error;
-        silent.push(region.region);
-        return undefined;
-      }
-    }),
-  );
-  return { earlier: found.find((status) => status !== undefined), silent };
-}
-
-const notePrefix = 'units given back: ';
-/** The note of an event has at most 500 characters. */
-const messageLengthMax = 400;
-
-function noteOf(failure: unknown): string {
-  const code = failure instanceof AtollError ? failure.code : 'earlier_attempt_failed';
-  // A note must not contain half of a character, nor U+0000.
-  const message = messageOf(failure).slice(0, messageLengthMax).toWellFormed().replaceAll('\0', '');
-  return `${notePrefix}${code}: ${message}`;
-}
-
-/** The failure that the first attempt had thrown, from the note of its first return. */
-function failureIn(note: string | null): AtollError {
-  const [, code = 'earlier_attempt_failed', message = 'an earlier attempt failed'] =
-    /^([a-z_]+): (.*)$/s.exec(note?.slice(notePrefix.length) ?? '') ?? [];
-  return new AtollError(code as AtollError['code'], message, { retryable: false });
-}
-
-function messageOf(failure: unknown): string {
-  return failure instanceof Error ? failure.message : String(failure);
 }

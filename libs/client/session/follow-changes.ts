@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Notice } from '@atoll/api/types.js';
-import { AtollError } from './errors.js';
-import type { Failover } from './failover.js';
-import type { Feed, FeedQuery } from './feed.js';
-import type { RegionClient } from './region-client.js';
+import { AtollError } from '../errors.js';
+import type { Failover } from '../failover.js';
+import type { Feed, FeedQuery } from '../feed.js';
+import type { RegionClient } from '../region-client.js';
 
 /** A region that sends nothing for this time is asked whether it still serves. */
 const silenceMillis = 1_000;

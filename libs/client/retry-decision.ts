@@ -1,0 +1,92 @@
+import type { Problem } from '@atoll/api/types.js';
+import { NoResponse, RequestRefused, type AtollError } from './errors.js';
+
+/** The failed attempts of one call. Regions are given by their names. */
+export interface Attempts {
+  /** Regions with a transient error since the last pause. */
+  readonly failed: readonly string[];
+  /** Regions that refused the call for good, or cannot accept it. */
+  readonly refused: readonly string[];
+  /** The first error that is not retryable. */
+  readonly refusal?: AtollError | undefined;
+}
+
+export const noAttempts: Attempts = { failed: [], refused: [] };
+
+/** An attempt that has just failed, and the state of the client after it. */
+export interface Failure {
+  readonly error: AtollError;
+  readonly region: string;
+  /** All regions that the call may be sent to. */
+  readonly regions: readonly string[];
+  readonly down: readonly string[];
+  readonly isBudgetSpent: boolean;
+  readonly isPastDeadline: boolean;
+}
+
+export type RetryDecision =
+  | { readonly kind: 'fail'; readonly error: AtollError }
+  /** The next attempt goes to one of `regions`, which is never empty: at once, or after a pause. */
+  | { readonly kind: 'send' | 'pause'; readonly regions: readonly string[]; readonly attempts: Attempts };
+
+/**
+ * Decides whether a call is repeated, and where. It tries each region once, pauses, and begins again. After a refusal, only the
+ * regions that the refusal names are left.
+ */
+export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
+  const { error, region, regions, down, isBudgetSpent, isPastDeadline } = failure;
+  if (error.code === 'overloaded' && isBudgetSpent) return { kind: 'fail', error };
+
+  const attempts = withFailure(before, failure);
+  const { failed, refused, refusal } = attempts;
+  const left = regions.filter((one) => !refused.includes(one));
+  // The caller already has an answer, so the call does not wait for a region that is down.
+  if (refusal !== undefined && left.every((one) => down.includes(one)))
+    return { kind: 'fail', error: refusal };
+  if (error.retryable && isPastDeadline) return { kind: 'fail', error: refusal ?? error };
+
+  const afterPause = { ...attempts, failed: [] };
+  if (passesInSameRegion(error)) return { kind: 'pause', regions: [region], attempts: afterPause };
+  const untried = left.filter((one) => !failed.includes(one));
+  return untried.length > 0
+    ? { kind: 'send', regions: untried, attempts }
+    : { kind: 'pause', regions: left, attempts: afterPause };
+}
+
+function withFailure(attempts: Attempts, { error, region, regions }: Failure): Attempts {
+  const { failed, refused, refusal } = attempts;
+  if (error.retryable) return { ...attempts, failed: [...failed, region] };
+  if (refusal !== undefined) return { ...attempts, refused: [...refused, region] };
+  const named = regionsNamedIn(error);
+  return { failed, refused: regions.filter((one) => one === region || !named.includes(one)), refusal: error };
+}
+
+const sameRegionCodes: ReadonlySet<string> = new Set([
+  'owner_moved',
+  'type_moving',
+  'escrow_lapsed',
+  'not_yet_stable',
+  'acks_incomplete',
+]);
+
+/** Whether the call is repeated where it failed. Another region would store the same command a second time. */
+export function passesInSameRegion({ code }: AtollError): boolean {
+  return sameRegionCodes.has(code);
+}
+
+/** The regions that a refusal names, because they may accept the same call: they have units, or the list of a page. */
+export function regionsNamedIn(error: AtollError): readonly string[] {
+  if (!(error instanceof RequestRefused)) return [];
+  if (error.code !== 'insufficient_rights' && error.code !== 'page_of_other_region') return [];
+  return (error.problem as Problem & { readonly regions?: readonly string[] }).regions ?? [];
+}
+
+/** Whether the region does not serve at all for the moment. `NoResponse` has the code `unavailable` too. */
+export function showsRegionDown({ code }: AtollError): boolean {
+  return code === 'unavailable' || code === 'database_replaced';
+}
+
+/** Whether the attempt added load without a result. It counts against the budget of retries. */
+export function wasSentInVain(error: AtollError): boolean {
+  return error.code === 'overloaded' || (error instanceof NoResponse && error.wasSent);
+}

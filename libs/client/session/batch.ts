@@ -1,0 +1,147 @@
+import { batchChangesMax } from '@atoll/api/limits.js';
+import type { BatchChange } from '@atoll/api/types.js';
+import { AtollError, RequestRefused } from '../errors.js';
+import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
+import {
+  encodeChange,
+  subjectOf,
+  writtenOf,
+  type AnyChange,
+  type WaitOptions,
+  type Written,
+} from './changes.js';
+import { WriteAttempts, type SessionContext } from './session-context.js';
+
+/** The result of one change of a batch. `error` is what the change would have thrown if it had been sent alone. */
+export type BatchOutcome =
+  { readonly ok: true; readonly written: Written } | { readonly ok: false; readonly error: AtollError };
+
+/** One change of a batch, with what has happened to it. */
+interface Entry {
+  readonly change: BatchChange;
+  readonly attempts: WriteAttempts;
+  outcome?: BatchOutcome;
+}
+
+/** See `Session.batch`. Each change has the mutation id that it would have alone. */
+export async function batch(
+  context: SessionContext,
+  changes: readonly AnyChange[],
+  options: WaitOptions = {},
+): Promise<readonly BatchOutcome[]> {
+  const entries = changes.map((change): Entry => {
+    const { note } = change;
+    const encoded = encodeChange(change);
+    const mutationId = context.mutationId(context.nextStep(...subjectOf(encoded)));
+    return {
+      change: { ...encoded, mutationId, ...(note !== undefined && { note }) },
+      attempts: new WriteAttempts(context.canBeRepeated),
+    };
+  });
+  for (const request of splitIntoRequests(entries)) {
+    await sendChanges(context, request, options);
+    // A change that may still be stored must not be overtaken by a later one of its entity.
+    if (request.some(({ outcome }) => outcome?.ok === false && outcome.error.retryable)) break;
+  }
+  return entries.map(({ outcome }) => outcome ?? { ok: false, error: notSent() });
+}
+
+/**
+ * A request has at most one change of each entity. Otherwise a region could reject the first change as `overloaded` and accept
+ * the second, and the repeated first one would come last.
+ */
+function splitIntoRequests(entries: readonly Entry[]): readonly (readonly Entry[])[] {
+  const requests: Entry[][] = [];
+  const lastRequestOf = new Map<string, number>();
+  for (const entry of entries) {
+    const entity = `${entry.change.type}/${entry.change.id}`;
+    let index = (lastRequestOf.get(entity) ?? -1) + 1;
+    while (requests[index]?.length === batchChangesMax) index += 1;
+    (requests[index] ??= []).push(entry);
+    lastRequestOf.set(entity, index);
+  }
+  return requests;
+}
+
+/** Gives each entry its outcome. An attempt sends only the changes that have none yet. */
+async function sendChanges(
+  context: SessionContext,
+  entries: readonly Entry[],
+  options: WaitOptions,
+): Promise<void> {
+  const withoutOutcome = () => entries.filter(({ outcome }) => outcome === undefined);
+  try {
+    await context.send(entries[0]?.change.type ?? '', options, async (region, call) => {
+      const sent = withoutOutcome();
+      const changes = sent.map(({ change }) => change);
+      const result = await region.batch(changes, call).catch((error: unknown) => {
+        if (!isAboutBody(error)) for (const { attempts } of sent) attempts.failed(region.region, error);
+        throw error;
+      });
+      const errors: RequestRefused[] = [];
+      for (const [index, outcome] of result.outcomes.entries()) {
+        const entry = sent[index] as Entry;
+        if (outcome.ok) {
+          entry.outcome = { ok: true, written: writtenOf(outcome.write) };
+          continue;
+        }
+        const error = new RequestRefused(outcome.error);
+        entry.attempts.failed(region.region, error);
+        if (needsDecision(error)) errors.push(error);
+        else entry.outcome = { ok: false, error: entry.attempts.errorFor(error) };
+      }
+      const deciding = decidingError(errors);
+      if (deciding === undefined) return result;
+      if (result.outcomes.some(({ ok }) => ok)) context.tokens.received(undefined, result.session);
+      throw deciding;
+    });
+  } catch (error) {
+    if (!(error instanceof AtollError)) throw error;
+    const left = withoutOutcome();
+    if (isAboutBody(error) && left.length > 1) {
+      const half = Math.ceil(left.length / 2);
+      for (const some of [left.slice(0, half), left.slice(half)]) await sendChanges(context, some, options);
+      return;
+    }
+    for (const entry of left) {
+      const own = isAboutBody(error) ? error : (entry.attempts.ownError ?? error);
+      entry.outcome = { ok: false, error: entry.attempts.errorFor(own) };
+    }
+  }
+}
+
+const bodyCodes: ReadonlySet<string> = new Set([
+  'invalid_request',
+  'invalid_value',
+  'out_of_range',
+  'too_deep',
+  'too_large',
+]);
+
+/** A region refuses a whole request that is too large or has one malformed change. Its halves are then sent one after another. */
+function isAboutBody(error: unknown): boolean {
+  return error instanceof RequestRefused && bodyCodes.has(error.code);
+}
+
+/** Whether failover or the session reacts to the error of a change. */
+function needsDecision(error: RequestRefused): boolean {
+  return error.retryable || error.code === 'session_lost_writes' || regionsNamedIn(error).length > 0;
+}
+
+/** The remaining changes are sent together, so one error decides where they go. The strictest one wins. */
+function decidingError(errors: readonly RequestRefused[]): RequestRefused | undefined {
+  const [first] = errors;
+  const strictest =
+    errors.find(({ code }) => code === 'session_lost_writes') ??
+    errors.find(passesInSameRegion) ??
+    errors.find(({ retryable }) => retryable);
+  if (strictest !== undefined || first === undefined) return strictest;
+  // All changes lack units, which different regions may have.
+  const problem = { ...first.problem, regions: [...new Set(errors.flatMap(regionsNamedIn))] };
+  return new RequestRefused(problem);
+}
+
+function notSent(): AtollError {
+  const detail = 'the change was not sent, because another change of the batch failed with a retryable error';
+  return new AtollError('unavailable', detail, { retryable: true });
+}

@@ -1,0 +1,255 @@
+import type { Notice } from '@atoll/api/types.js';
+import type { EntityValue } from '@atoll/schema';
+import { AtollError } from '../errors.js';
+import {
+  encodeChange,
+  subjectOf,
+  writtenOf,
+  type AnyChange,
+  type Conditions,
+  type Note,
+  type Operations,
+  type WaitOptions,
+  type Written,
+} from './changes.js';
+import { followChanges } from './follow-changes.js';
+import { markAsStrong, type Inputs } from './guard.js';
+import {
+  readInSession,
+  readOf,
+  waitForSession,
+  type Conflict,
+  type ConflictFilter,
+  type ConflictPage,
+  type EntityPage,
+  type HistoryPage,
+  type LocalReadOptions,
+  type PageOptions,
+  type Read,
+  type ReadOptions,
+  type StrongRead,
+} from './reads.js';
+import type { SessionContext } from './session-context.js';
+import { regionOfReservation } from './with-reservation.js';
+
+type ChangeOptions = Conditions & WaitOptions & Note;
+type CreateOptions = Partial<Inputs> & WaitOptions & Note;
+type DeleteOptions = Omit<Conditions, 'basedOn'> & WaitOptions;
+type ResolveOptions = Pick<Conditions, 'basedOn'> & WaitOptions & Note;
+type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
+
+/** A change that was applied, by whichever region made it. `value` is the latest one and may contain later changes. */
+export interface Changed<E> {
+  readonly id: string;
+  /** `null` after a delete. */
+  readonly value: EntityValue<E> | null;
+  readonly version: string;
+  /** Fields that the change wrote. */
+  readonly changedFields: readonly string[];
+  /** A session with this as its `token` follows the changes after this one. */
+  readonly position: string;
+}
+
+/** All entities of one type. `E` is its declaration. */
+export interface EntityApi<E> {
+  read(id: string, options: StrongReadOptions): Promise<StrongRead<E>>;
+  read(id: string, options?: ReadOptions): Promise<Read<E>>;
+  /** At most 500 entities, in the order of the ids. */
+  readMany(ids: readonly string[], options: StrongReadOptions): Promise<readonly StrongRead<E>[]>;
+  readMany(ids: readonly string[], options?: ReadOptions): Promise<readonly Read<E>[]>;
+  /** A page of the entities that exist, in the order of their ids. The next page can come from any region. */
+  list(options?: PageOptions): Promise<EntityPage<E>>;
+  /**
+   * Creates the entity, or fails with `precondition_failed` if it exists. Two regions can both create an entity of an eventual
+   * type, which is then merged; of a strong type, only one creates it.
+   */
+  create(id: string, operations: Operations<E>, options?: CreateOptions): Promise<Written>;
+  /** Makes all changes of the entity, or none. Creates it if it does not exist. */
+  change(id: string, operations: Operations<E>, options?: ChangeOptions): Promise<Written>;
+  delete(id: string, options?: DeleteOptions): Promise<Written>;
+  /**
+   * Follows the changes of one entity or of the whole type, from what the session has seen; in a new session, from now. It
+   * continues in another region without a gap when a region fails. A change can come more than once.
+   */
+  follow(id?: string): AsyncIterableIterator<Changed<E>>;
+  /**
+   * A page of the events of an entity, newest first. Each region has its own order, so all pages come from the region of the first.
+   *
+   * @throws AtollError `page_of_other_region` if that region is down: start again without `after`
+   */
+  history(id: string, options?: PageOptions): Promise<HistoryPage<E>>;
+  /** A page of the conflicts of the type, newest first. @throws AtollError `page_of_other_region`, as `history` does */
+  conflicts(options?: ConflictFilter<E> & PageOptions): Promise<ConflictPage<E>>;
+  /** The conflict with an id from `Read.conflicts`. @throws AtollError `conflict_not_found` */
+  conflict(conflictId: string, options?: LocalReadOptions): Promise<Conflict<E>>;
+  /**
+   * A change that is refused if it would leave the conflict open. Give the read that the person saw as `basedOn`; without it, the
+   * change replaces both sides of the conflict.
+   *
+   * @throws AtollError `conflict_not_found`; `observed_required` if the field has further values
+   */
+  resolve(
+    conflict: Pick<Conflict<E>, 'id' | 'entityId'>,
+    operations: Operations<E>,
+    options?: ResolveOptions,
+  ): Promise<Written>;
+}
+
+/** A strong type in a guarded session: each change lists its `inputs`. */
+export interface GuardedEntityApi<E> extends Omit<EntityApi<E>, 'create' | 'change' | 'delete'> {
+  create(id: string, operations: Operations<E>, options: CreateOptions & Inputs): Promise<Written>;
+  change(id: string, operations: Operations<E>, options: ChangeOptions & Inputs): Promise<Written>;
+  delete(id: string, options: DeleteOptions & Inputs): Promise<Written>;
+}
+
+export class Entities<E> implements EntityApi<E> {
+  constructor(
+    private readonly context: SessionContext,
+    private readonly type: string,
+  ) {}
+
+  read(id: string, options: StrongReadOptions): Promise<StrongRead<E>>;
+  read(id: string, options?: ReadOptions): Promise<Read<E>>;
+  async read(id: string, options: ReadOptions = {}): Promise<Read<E>> {
+    const { context, type } = this;
+    const { result, syncing } = await context.send(type, options, (region, call) =>
+      region.read({ type, id }, call),
+    );
+    const read = readOf<E>(result, { region: result.region, syncing });
+    if (options.consistency === 'strong') markAsStrong(read);
+    return read;
+  }
+
+  readMany(ids: readonly string[], options: StrongReadOptions): Promise<readonly StrongRead<E>[]>;
+  readMany(ids: readonly string[], options?: ReadOptions): Promise<readonly Read<E>[]>;
+  async readMany(ids: readonly string[], options: ReadOptions = {}): Promise<readonly Read<E>[]> {
+    if (ids.length === 0) return [];
+    const { context, type } = this;
+    const { result, syncing } = await context.send(type, options, async (region, call) => ({
+      ...(await region.readMany(type, ids, call)),
+      region: region.region,
+    }));
+    const reads = result.entities.map((entity) => readOf<E>(entity, { region: result.region, syncing }));
+    if (options.consistency === 'strong') reads.forEach(markAsStrong);
+    return reads;
+  }
+
+  async list({ after, limit, ...options }: PageOptions = {}): Promise<EntityPage<E>> {
+    const { context, type } = this;
+    const { result, source } = await readInSession(
+      context,
+      type,
+      options,
+      (region, call) => region.list(type, { after: after ?? undefined, limit }, call),
+      ({ entities }) => entities.map(({ id }) => id),
+    );
+    const entities = result.entities.map((entity) => readOf<E>(entity, source));
+    return { entities: entities as EntityPage<E>['entities'], next: result.next, ...source };
+  }
+
+  create(id: string, operations: Operations<E>, options: CreateOptions = {}): Promise<Written> {
+    return this.write({ ...options, type: this.type, id, create: operations });
+  }
+
+  change(id: string, operations: Operations<E>, options: ChangeOptions = {}): Promise<Written> {
+    return this.write({ ...options, type: this.type, id, change: operations });
+  }
+
+  delete(id: string, options: DeleteOptions = {}): Promise<Written> {
+    return this.write({ ...options, type: this.type, id, delete: true });
+  }
+
+  follow(id?: string): AsyncIterableIterator<Changed<E>> {
+    const { failover, tokens } = this.context;
+    const query = { type: this.type, id, after: tokens.all };
+    return followChanges(failover, query, (notice: Notice) => ({
+      id: notice.id,
+      value: notice.value as EntityValue<E> | null,
+      version: notice.version,
+      changedFields: notice.changedFields,
+      position: notice.position,
+    }));
+  }
+
+  async history(id: string, { after, limit, ...options }: PageOptions = {}): Promise<HistoryPage<E>> {
+    const { context, type } = this;
+    const { result, source } = await readInSession(
+      context,
+      type,
+      options,
+      async (region, call) => {
+        // Later pages have older entries of the same region.
+        if (!after) await waitForSession(region, { type, id }, call);
+        return region.history({ type, id }, { after: after ?? undefined, limit }, { signal: call.signal });
+      },
+      () => (after ? [] : [id]),
+    );
+    return { entries: result.entries as HistoryPage<E>['entries'], next: result.next, ...source };
+  }
+
+  async conflicts(query: ConflictFilter<E> & PageOptions = {}): Promise<ConflictPage<E>> {
+    const { context, type } = this;
+    const { id, unresolved, field, decision, after, limit, ...options } = query;
+    const page = { type, id, unresolved, field, decision, after: after ?? undefined, limit };
+    const { result, source } = await readInSession(
+      context,
+      type,
+      options,
+      async (region, call) => {
+        await waitForSession(region, { type, id }, call);
+        return region.conflicts(page, { signal: call.signal });
+      },
+      ({ conflicts }) => conflicts.map(({ entityId }) => entityId),
+    );
+    return { conflicts: result.conflicts as readonly Conflict<E>[], next: result.next, ...source };
+  }
+
+  async conflict(conflictId: string, options: LocalReadOptions = {}): Promise<Conflict<E>> {
+    const { context, type } = this;
+    const { result } = await readInSession(
+      context,
+      type,
+      options,
+      async (region, call) => {
+        await waitForSession(region, { type }, call);
+        return region.conflict(conflictId, { signal: call.signal });
+      },
+      (conflict) => (conflict.type === type ? [conflict.entityId] : []),
+    );
+    if (result.type === type) return result as Conflict<E>;
+    const detail = `conflict ${conflictId} belongs to the type ${result.type}, not to ${type}`;
+    throw new AtollError('conflict_not_found', detail, { retryable: false });
+  }
+
+  async resolve(
+    { id: conflictId, entityId: id }: Pick<Conflict<E>, 'id' | 'entityId'>,
+    change: Operations<E>,
+    { basedOn, note, ...options }: ResolveOptions = {},
+  ): Promise<Written> {
+    const { context, type } = this;
+    const { operations, observed } = encodeChange({ type, id, change, ...(basedOn && { basedOn }) });
+    const mutationId = context.mutationId(context.nextStep('resolve', conflictId));
+    const result = await context.write(type, options, async (region, call) => {
+      // A region looks the conflict up before it waits for the session.
+      await waitForSession(region, { type, id }, call);
+      return region.resolve(conflictId, { operations, observed, note }, { ...call, mutationId });
+    });
+    return writtenOf(result);
+  }
+
+  private async write(change: AnyChange & WaitOptions): Promise<Written> {
+    const { context } = this;
+    const { note, acks, maxWaitMillis } = change;
+    const encoded = encodeChange(change);
+    const { type, id, kind, operations, observed, ifMatch, ifNoneMatch } = encoded;
+    const onlyRegion = regionOfReservation(operations);
+    const mutationId = context.mutationId(context.nextStep(...subjectOf(encoded)), onlyRegion);
+    const result = await context.write(type, { acks, maxWaitMillis, onlyRegion }, (region, call) => {
+      const options = { ...call, mutationId, ifMatch, ifNoneMatch };
+      return kind === 'delete'
+        ? region.remove({ type, id }, options)
+        : region.change({ type, id }, { operations, observed, note }, options);
+    });
+    return writtenOf(result);
+  }
+}

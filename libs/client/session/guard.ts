@@ -1,0 +1,53 @@
+import type { EntityRef } from '@atoll/api/types.js';
+import { AtollError } from '../errors.js';
+
+declare const readAtLevelStrong: unique symbol;
+
+/** A read at level `strong`, of any type. */
+export interface StrongInput extends EntityRef {
+  readonly version: string;
+  readonly [readAtLevelStrong]: true;
+}
+
+export interface Inputs {
+  /**
+   * The reads that the change was computed from. Each must have been made at level `strong`, or the change fails with
+   * `unvalidated_input` before it is sent. A read of the changed entity also counts as `ifUnchanged`. Give a weaker read of that
+   * entity as `ifUnchanged` instead: the leader then validates it.
+   */
+  readonly inputs: readonly StrongInput[];
+}
+
+/** A mark in the object itself could be copied or forged. */
+const strongReads = new WeakSet<object>();
+
+export function markAsStrong(read: object): void {
+  strongReads.add(read);
+}
+
+/**
+ * The version that the changed entity must have; `undefined` if any will do.
+ *
+ * @param ifUnchanged the version that the caller requires
+ * @throws AtollError `unvalidated_input` if an input is not a strong read, or if two versions are required
+ */
+export function requiredVersion(
+  { type, id }: EntityRef,
+  inputs: readonly StrongInput[],
+  ifUnchanged: string | undefined,
+): string | undefined {
+  let version = ifUnchanged;
+  for (const input of inputs) {
+    const name = `${input.type}/${input.id}`;
+    if (!strongReads.has(input)) throw unvalidated(`the input ${name} was not read at level strong`);
+    if (input.type !== type || input.id !== id) continue;
+    if (version !== undefined && version !== input.version)
+      throw unvalidated(`${name} was read at two versions; only one of them can be current`);
+    version = input.version;
+  }
+  return version;
+}
+
+function unvalidated(message: string): AtollError {
+  return new AtollError('unvalidated_input', message, { retryable: false });
+}

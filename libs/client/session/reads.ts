@@ -1,0 +1,143 @@
+import { getManyIdsMax } from '@atoll/api/limits.js';
+import type * as api from '@atoll/api/types.js';
+import type { EntityDeclaration, EntityValue } from '@atoll/schema';
+import type { CallOptions, RegionClient } from '../region-client.js';
+import type { StrongInput } from './guard.js';
+import type { SessionContext } from './session-context.js';
+
+/** `Atoll-Consistency`: docs/reference/consistency.md explains the levels. */
+type Consistency = 'eventual' | 'session' | 'causal' | 'quorum' | 'strong' | `bounded;max=${string}`;
+
+export interface ReadOptions<Level extends Consistency = Consistency> {
+  /**
+   * Default: what the session has seen. If those changes are in a region that is out of reach, the read answers without them
+   * and has `syncing`. A level that is given is kept, or the read fails.
+   */
+  readonly consistency?: Level;
+  /** Maximum wait in the region, in milliseconds. Default 5 000. */
+  readonly maxWaitMillis?: number;
+}
+
+/** Where a result comes from. */
+export interface Source {
+  /** True if the region does not have everything yet that this session has seen. Show it to people as "syncing". */
+  readonly syncing: boolean;
+  readonly region: string;
+}
+
+export interface Read<E> extends Source {
+  readonly type: string;
+  readonly id: string;
+  /** `null` if the entity does not exist. */
+  readonly value: EntityValue<E> | null;
+  readonly version: string;
+  /** Ids of open conflicts that a person must resolve. */
+  readonly conflicts: readonly string[];
+}
+
+/** A read at level `strong`. It can be one of the `inputs` of a change. */
+export type StrongRead<E> = Read<E> & StrongInput;
+
+/** Lists, histories and conflicts are read from one region's data, so they have no levels above `session`. */
+export type LocalReadOptions = ReadOptions<'eventual' | 'session'>;
+
+export interface PageOptions extends LocalReadOptions {
+  /** `next` of the previous page. Default: the first page. */
+  readonly after?: string | null | undefined;
+  /** 1 to 1 000; default 100. A page also ends at 4 MiB. */
+  readonly limit?: number;
+}
+
+export interface Page extends Source {
+  /** `after` of the next page; `null` after the last page. */
+  readonly next: string | null;
+}
+
+export interface EntityPage<E> extends Page {
+  readonly entities: readonly (Read<E> & { readonly value: EntityValue<E> })[];
+}
+
+type FieldOf<E> = E extends EntityDeclaration<infer F> ? keyof F & string : never;
+
+export interface HistoryEntry<E> extends Omit<api.HistoryEntry, 'changes'> {
+  readonly changes: readonly (api.HistoryEntry['changes'][number] & { readonly field: FieldOf<E> })[];
+}
+
+export interface HistoryPage<E> extends Page {
+  readonly entries: readonly HistoryEntry<E>[];
+}
+
+export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed'> {
+  /** `*` for a delete of the whole entity. */
+  readonly field: FieldOf<E> | '*';
+  /** Only for the field `*`, and only when the conflict is read by its id: the value that the delete removed. */
+  readonly removed?: EntityValue<E> | null;
+}
+
+export interface ConflictPage<E> extends Page {
+  readonly conflicts: readonly Conflict<E>[];
+}
+
+export type ConflictFilter<E> = {
+  /** Only conflicts of this entity. */
+  readonly id?: string;
+} & (
+  | { readonly unresolved?: boolean; readonly field?: never; readonly decision?: never }
+  | {
+      /** Only open conflicts. `field` and `decision` need this. */
+      readonly unresolved: true;
+      readonly field?: FieldOf<E> | '*';
+      /** Who decides: a `person`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. */
+      readonly decision?: 'person' | 'rule';
+    }
+);
+
+export function readOf<E>(
+  { type, id, value, version, conflicts }: api.ListedEntity,
+  source: Source,
+): Read<E> {
+  return { type, id, value: value as EntityValue<E> | null, version, conflicts, ...source };
+}
+
+/**
+ * Makes a read part of a session, although its response has no token that covers it. The entities that it shows are read again
+ * in the same region, for their token. Without that, the next region could show an earlier state of them.
+ *
+ * @param read must wait for the session in `call`, if there is one
+ * @param idsOf the entities of `type` that the result shows
+ */
+export async function readInSession<T>(
+  context: SessionContext,
+  type: string,
+  options: LocalReadOptions,
+  read: (region: RegionClient, call: CallOptions) => Promise<T>,
+  idsOf: (result: T) => readonly string[],
+): Promise<{ readonly result: T; readonly source: Source }> {
+  const { result: response, syncing } = await context.send(type, options, async (region, call) => {
+    const result = await read(region, call);
+    const ids = options.consistency === 'eventual' ? [] : [...new Set(idsOf(result))];
+    let { session } = call;
+    for (let start = 0; start < ids.length; start += getManyIdsMax) {
+      const some = ids.slice(start, start + getManyIdsMax);
+      ({ session } = await region.readMany(type, some, { ...call, session, consistency: 'eventual' }));
+    }
+    return { result, region: region.region, session: session ?? null };
+  });
+  return { result: response.result, source: { region: response.region, syncing } };
+}
+
+/**
+ * Waits until the region has applied what the session has seen of an entity, or without `id` of a type. Histories and conflicts
+ * do not wait by themselves.
+ *
+ * @throws RequestRefused `not_caught_up`
+ */
+export async function waitForSession(
+  region: RegionClient,
+  { type, id }: { readonly type: string; readonly id?: string | undefined },
+  { session, consistency, maxWaitMillis, signal }: CallOptions,
+): Promise<void> {
+  if (session === undefined || consistency === 'eventual') return;
+  const call = { session, maxWaitMillis, signal };
+  await (id === undefined ? region.list(type, { limit: 1 }, call) : region.readMany(type, [id], call));
+}

@@ -1,0 +1,168 @@
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { AtollError, RequestRefused } from '../errors.js';
+import type { Failover } from '../failover.js';
+import { newMutationId, RequestIds, type RepeatableRequest } from '../mutation-id.js';
+import type { AcksOptions, RegionClient } from '../region-client.js';
+import { classifyFailure } from '../retry.js';
+import { SessionTokens } from './session-tokens.js';
+
+export interface SessionOptions {
+  /** `token` of a session that this one continues, for example from an HTTP header. */
+  readonly token?: string | undefined;
+  /**
+   * The request that is being handled. The ids of all commands are derived from it, so a repeated request counts once, in
+   * whatever region and process it arrives. Absent: every command is new.
+   */
+  readonly request?: RepeatableRequest | undefined;
+}
+
+interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
+  /** The only region that can accept the request. */
+  readonly onlyRegion?: string | undefined;
+  /** The request does not wait for what the session has seen. Its result still becomes part of the session. */
+  readonly isIndependent?: boolean;
+}
+
+/** One attempt: one or more HTTP requests to the same region. The `session` of its result covers that of `call`. */
+type Attempt<T> = (region: RegionClient, call: AcksOptions) => Promise<T>;
+
+/** Time for a region to receive what the session has seen while some region is out of reach. */
+const catchUpMillis = 500;
+
+/** What the calls of one session share. */
+export class SessionContext {
+  readonly tokens: SessionTokens;
+  private readonly ids: RequestIds | undefined;
+  private readonly steps = new Map<string, number>();
+
+  constructor(
+    readonly failover: Failover,
+    { token, request }: SessionOptions,
+  ) {
+    this.tokens = new SessionTokens(token);
+    this.ids = request && RequestIds.of(request);
+  }
+
+  get canBeRepeated(): boolean {
+    return this.ids !== undefined;
+  }
+
+  /** The same name for the same step of a repeated request: what it changes, and how many steps did that before. */
+  nextStep(...changed: readonly Json[]): string {
+    // A session without a key may live as long as its process, and needs no names.
+    if (this.ids === undefined) return '';
+    const subject = canonicalText(changed);
+    const count = (this.steps.get(subject) ?? 0) + 1;
+    this.steps.set(subject, count);
+    return `${subject} ${count}`;
+  }
+
+  /** @param region named by the id of a request without a key. Default: the region that gets the next call */
+  mutationId(step: string, region?: string): string {
+    return this.ids?.idOf(step) ?? newMutationId(region ?? this.failover.current.region);
+  }
+
+  /**
+   * Sends a request with what the session has seen. If no region in reach has that, sends it without, unless a level was
+   * requested.
+   */
+  async send<T extends { readonly session: string | null }>(
+    type: string,
+    { consistency, maxWaitMillis, acks, onlyRegion, isIndependent = false }: SendOptions,
+    request: Attempt<T>,
+  ): Promise<{ readonly result: T; readonly syncing: boolean }> {
+    if (this.tokens.hasTooMany && !isIndependent) await this.joinTokens(type);
+    const attempt = async (session: string | undefined): Promise<T> => {
+      const dependsOnSession = session !== undefined && consistency !== 'strong';
+      const result = await this.failover.call(
+        (region, signal) => {
+          const isBehind = session !== undefined && (this.failover.isAnyDown || this.tokens.isIncomplete);
+          const wait = maxWaitMillis ?? (isBehind ? catchUpMillis : undefined);
+          return request(region, { session, consistency, acks, maxWaitMillis: wait, signal });
+        },
+        { onlyRegion, isFinal: (error) => dependsOnSession && isNotCaughtUp(error) },
+      );
+      this.tokens.received(session, result.session);
+      return result;
+    };
+    const sent = isIndependent ? undefined : this.tokens.current;
+    try {
+      const result = await attempt(sent);
+      return { result, syncing: this.tokens.isIncomplete };
+    } catch (error) {
+      // The session continues without the writes that are lost.
+      if (error instanceof RequestRefused && error.code === 'session_lost_writes')
+        this.tokens.received(sent, error.problem.session);
+      if (!isNotCaughtUp(error) || sent === undefined || consistency !== undefined) throw error;
+      this.tokens.setAside(sent);
+      return { result: await attempt(undefined), syncing: true };
+    }
+  }
+
+  /**
+   * Sends a command. Each attempt must have the same mutation id.
+   *
+   * @throws AtollError as `WriteAttempts.errorFor` returns it
+   */
+  async write<T extends { readonly session: string }>(
+    type: string,
+    options: SendOptions,
+    request: Attempt<T>,
+  ): Promise<T> {
+    const attempts = new WriteAttempts(this.canBeRepeated);
+    try {
+      const { result } = await this.send(type, options, (region, call) =>
+        request(region, call).catch((error: unknown) => {
+          attempts.failed(region.region, error);
+          throw error;
+        }),
+      );
+      return result;
+    } catch (error) {
+      throw error instanceof AtollError ? attempts.errorFor(error) : error;
+    }
+  }
+
+  /** After many requests at the same time: lets a region join their tokens into one. */
+  private async joinTokens(type: string): Promise<void> {
+    const sent = this.tokens.current;
+    if (sent === undefined) return;
+    const { session } = await this.failover.call((region, signal) =>
+      region.readMany(type, ['-'], { session: sent, consistency: 'eventual', signal }),
+    );
+    this.tokens.received(sent, session);
+  }
+}
+
+/** The failed attempts of one command. */
+export class WriteAttempts {
+  private readonly mayHaveStored = new Set<string>();
+  /** The first error that is not retryable, or else the last error. */
+  ownError: AtollError | undefined;
+
+  constructor(private readonly canBeRepeated: boolean) {}
+
+  failed(region: string, thrown: unknown): void {
+    const { error, retryable, mayHaveExecuted } = classifyFailure(thrown);
+    if (mayHaveExecuted) this.mayHaveStored.add(region);
+    else if (!retryable) this.mayHaveStored.delete(region);
+    if (this.ownError?.retryable !== false) this.ownError = error;
+  }
+
+  /** The error for the caller: `unavailable` if a region refused the command, but another one may have stored it. */
+  errorFor(error: AtollError): AtollError {
+    if (error.retryable || this.mayHaveStored.size === 0) return error;
+    const { message, requestId, region } = error;
+    const others = [...this.mayHaveStored].join(' or ');
+    const advice = this.canBeRepeated
+      ? 'Repeat it with the same idempotency key to find out.'
+      : 'It had no idempotency key, so read the entity to find out.';
+    const detail = `it is unknown whether ${others} executed the request. ${advice} The last error came from ${region}: ${message}`;
+    return new AtollError('unavailable', detail, { retryable: true, requestId, region, cause: error });
+  }
+}
+
+function isNotCaughtUp(error: unknown): boolean {
+  return error instanceof AtollError && error.code === 'not_caught_up';
+}

@@ -1,0 +1,201 @@
+import type { FieldOperation, WriteResult } from '@atoll/api/types.js';
+import { parseDot, regionOf } from '@atoll/core/clocks/dot.js';
+import { originOf } from '@atoll/core/events/mutation-id.js';
+import { AtollError } from '../errors.js';
+import { digestOf } from '../mutation-id.js';
+import {
+  checkKeyAge,
+  checkPurpose,
+  failureIn,
+  findWrite,
+  isNoteOfFailure,
+  noteOf,
+  otherUnits,
+} from './earlier-attempt.js';
+import type { SessionContext } from './session-context.js';
+import type { Units } from './take-units.js';
+
+export interface ReservedUnits extends Units {
+  /** The reservation expires after this time. At most 30 days. */
+  readonly forMillis: number;
+}
+
+export interface ReservationSteps<T> {
+  /** The work that needs the units, for example a payment. If it throws, the reservation is cancelled. */
+  work(): Promise<T>;
+  /** Undoes completed work, because the reservation ended before it was confirmed. */
+  compensate(result: T, reason: AtollError): Promise<void>;
+}
+
+export type ReservationOutcome<T> =
+  | { readonly kind: 'confirmed'; readonly result: T }
+  /** The reservation had ended, and the work was undone. */
+  | { readonly kind: 'compensated'; readonly reason: AtollError };
+
+/**
+ * See `Session.withReservation`.
+ *
+ * ```
+ *   reserve ──▶ work ──▶ confirm ──▶ confirmed
+ *                │          └── the reservation has ended ──▶ compensate
+ *                └── throws ──▶ cancel
+ * ```
+ *
+ * Confirm and cancel share one mutation id, and their notes differ. A repeated request looks that id up, and so ends as the first
+ * attempt did, also while the region of the reservation is down.
+ */
+export async function withReservation<T>(
+  context: SessionContext,
+  purpose: string,
+  units: ReservedUnits,
+  steps: ReservationSteps<T>,
+): Promise<ReservationOutcome<T>> {
+  checkPurpose(purpose);
+  const reservation = new Reservation(context, purpose, units);
+  if (await reservation.wasConfirmedBefore()) return { kind: 'confirmed', result: await steps.work() };
+  const dot = await reservation.reserve();
+  let result: T;
+  try {
+    result = await steps.work();
+  } catch (failure) {
+    const mayBeCompleted = context.canBeRepeated && failure instanceof AtollError && failure.retryable;
+    if (!mayBeCompleted) await reservation.cancel(dot, failure);
+    throw failure;
+  }
+  const reason = await reservation.confirm(dot);
+  if (reason === undefined) return { kind: 'confirmed', result };
+  await steps.compensate(result, reason);
+  return { kind: 'compensated', reason };
+}
+
+/** The only region that accepts these operations, if they confirm or cancel a reservation. */
+export function regionOfReservation(operations: readonly FieldOperation[]): string | undefined {
+  const id = operations.find(({ op }) => op === 'confirm' || op === 'cancel')?.['reservation'];
+  return typeof id === 'string' ? regionOfDot(id) : undefined;
+}
+
+/** Refusals of a confirmation that prove that the units are not taken. `mutation_reused`: another attempt has cancelled. */
+const endedCodes: ReadonlySet<string> = new Set([
+  'reservation_not_found',
+  'mutation_reused',
+  'escrow_revoked',
+]);
+
+/** The writes of one reservation. The region names it by the dot of the reserving event. */
+class Reservation {
+  private readonly step: string;
+  /** Tells these units from others for the same purpose. */
+  private readonly subject: string;
+
+  constructor(
+    private readonly context: SessionContext,
+    private readonly purpose: string,
+    private readonly units: ReservedUnits,
+  ) {
+    const { type, id, field, by } = units;
+    this.step = context.nextStep('reserve', purpose);
+    this.subject = `${purpose} (${digestOf([type, id, field, String(by)])})`;
+  }
+
+  /** @throws AtollError the failure of an earlier attempt that cancelled; `mutation_reused` if it confirmed other units */
+  async wasConfirmedBefore(): Promise<boolean> {
+    if (!this.context.canBeRepeated) return false;
+    const { earlier } = await findWrite(this.context.failover, this.settleId());
+    if (earlier === undefined || earlier.state === 'discarded') return false;
+    if (earlier.note === this.confirmNote) return true;
+    throw isNoteOfFailure(earlier.note) ? failureIn(earlier.note) : otherUnits(this.purpose);
+  }
+
+  /**
+   * A reservation whose mutation id does not name its region may be a duplicate. It can be confirmed only when all regions store
+   * it, so that is awaited before the work begins. Without an idempotency key, each region gets an id of its own instead: a
+   * reservation whose response is lost just expires.
+   */
+  async reserve(): Promise<string> {
+    const { context } = this;
+    const { type, id, field, by, forMillis } = this.units;
+    await checkKeyAge(context.failover, this.reserveId());
+    const change = {
+      operations: [{ field, op: 'reserve', by, forMillis }],
+      note: `units reserved for ${this.subject}`,
+    };
+    const ids = new Map<string, string>();
+    const { dot } = await context.write(type, {}, (region, call) => {
+      const mutationId = ids.get(region.region) ?? this.reserveId(region.region);
+      ids.set(region.region, mutationId);
+      const acks = originOf(mutationId)?.region === region.region ? undefined : 'all';
+      return region.change({ type, id }, change, { ...call, mutationId, acks });
+    });
+    return dot;
+  }
+
+  /** @returns the reason if the reservation has ended without a confirmation */
+  async confirm(dot: string): Promise<AtollError | undefined> {
+    const reason = await this.confirmCopy(dot);
+    if (reason === undefined || !this.context.canBeRepeated) return reason;
+    // Attempts of the request may have reserved in two regions. Only one of the copies has an effect.
+    const effective = await this.effectiveCopy(dot);
+    return effective === undefined || effective === dot ? reason : this.confirmCopy(effective);
+  }
+
+  /** If this fails, the reservation expires. */
+  async cancel(dot: string, failure: unknown): Promise<void> {
+    try {
+      await this.settle('cancel', dot, noteOf(failure));
+    } catch (error) {
+      if (!(error instanceof AtollError)) throw error;
+    }
+  }
+
+  private async confirmCopy(dot: string): Promise<AtollError | undefined> {
+    try {
+      await this.settle('confirm', dot, this.confirmNote);
+      return undefined;
+    } catch (error) {
+      if (error instanceof AtollError && endedCodes.has(error.code)) return error;
+      throw error;
+    }
+  }
+
+  /** Asks the region of a copy: it knows all other copies before it refuses a confirmation. */
+  private async effectiveCopy(dot: string): Promise<string | undefined> {
+    try {
+      const { copies } = await this.context.failover.call(
+        (region, signal) => region.writeStatus(this.reserveId(), { signal }),
+        { onlyRegion: regionOfDot(dot) },
+      );
+      return copies.find(({ state }) => state !== 'duplicate' && state !== 'discarded')?.dot;
+    } catch (error) {
+      if (error instanceof AtollError && error.code === 'write_not_found') return undefined;
+      throw error;
+    }
+  }
+
+  /** It depends only on the reservation. Other changes that the session has seen must not delay it until that expires. */
+  private settle(op: 'confirm' | 'cancel', reservation: string, note: string): Promise<WriteResult> {
+    const { type, id, field } = this.units;
+    const onlyRegion = regionOfDot(reservation);
+    const mutationId = this.settleId(onlyRegion);
+    const change = { operations: [{ field, op, reservation }], note };
+    return this.context.write(type, { onlyRegion, isIndependent: true }, (region, call) =>
+      region.change({ type, id }, change, { ...call, mutationId }),
+    );
+  }
+
+  private get confirmNote(): string {
+    return `units taken for ${this.subject}`;
+  }
+
+  private reserveId(region?: string): string {
+    return this.context.mutationId(`${this.step} reserve`, region);
+  }
+
+  private settleId(region?: string): string {
+    return this.context.mutationId(`${this.step} settle`, region);
+  }
+}
+
+function regionOfDot(text: string): string | undefined {
+  const actor = parseDot(text)?.dot.actor;
+  return actor === undefined ? undefined : regionOf(actor);
+}

@@ -1,0 +1,118 @@
+import { once } from 'node:events';
+import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
+import { afterAll, afterEach, beforeAll } from 'vitest';
+import type { AtollClient, AtollOptions, Session } from '@atoll/client';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { combineRegions } from '@atoll/client/internal';
+import type { Writable } from '@atoll/core/encoding/collections.js';
+import type { Atoll } from '@atoll/schema';
+import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
+
+/** A TCP proxy in front of a region. It can stop to respond, as a lost host does, or refuse connections, as a stopped process does. */
+class Door {
+  private readonly sockets = new Set<Socket>();
+  private isStalled = false;
+  private server: Server | undefined;
+  private port = 0;
+
+  constructor(private readonly target: number) {}
+
+  get url(): string {
+    return `http://127.0.0.1:${this.port}`;
+  }
+
+  async open(): Promise<void> {
+    this.isStalled = false;
+    if (this.server) return;
+    this.server = createServer((inbound) => {
+      const outbound = connect(this.target, '127.0.0.1');
+      for (const [from, to] of [
+        [inbound, outbound],
+        [outbound, inbound],
+      ] as const) {
+        this.sockets.add(from);
+        from.on('data', (data) => void (this.isStalled || to.write(data)));
+        from.on('error', () => to.destroy());
+        from.on('close', () => {
+          this.sockets.delete(from);
+          to.destroy();
+        });
+      }
+    });
+    this.server.listen(this.port, '127.0.0.1');
+    await once(this.server, 'listening');
+    this.port = (this.server.address() as AddressInfo).port;
+  }
+
+  stall(): void {
+    this.isStalled = true;
+  }
+
+  async close(): Promise<void> {
+    for (const socket of this.sockets) socket.destroy();
+    const { server } = this;
+    this.server = undefined;
+    if (server === undefined) return;
+    server.close();
+    await once(server, 'close');
+  }
+}
+
+const names = ['us', 'eu'] as const;
+type Region = (typeof names)[number];
+
+/** Regions in memory for the tests of one file, each behind a door. After each test, the doors are open and the link is healed. */
+export function useTwoRegions<D extends Atoll>(declaration: D) {
+  let servers: MemoryApiServers;
+  const doors = {} as Record<Region, Door>;
+  const clients = new Map<AtollClient<D>, readonly RegionClient[]>();
+  beforeAll(async () => {
+    servers = await MemoryApiServers.started([], { us: declaration, eu: declaration });
+    for (const region of names) {
+      doors[region] = new Door(Number(new URL((await servers.listen(region)).base).port));
+      await doors[region].open();
+    }
+  }, apiServerStartMillisMax);
+  afterEach(async () => {
+    for (const atoll of clients.keys()) atoll.close();
+    clients.clear();
+    servers.heal();
+    await Promise.all(Object.values(doors).map((door) => door.open()));
+  });
+  afterAll(async () => {
+    await Promise.all(Object.values(doors).map((door) => door.close()));
+    await servers?.stop();
+  }, apiServerStartMillisMax);
+
+  function client(
+    nearest: Region,
+    options: Pick<AtollOptions, 'connectMillis' | 'timeoutMillis'> = {},
+  ): AtollClient<D> {
+    const regions = names.map((region) => createRegionClient({ region, url: doors[region].url }));
+    const atoll = combineRegions<D>(regions, { nearest, ...options });
+    clients.set(atoll, regions);
+    return atoll;
+  }
+
+  /** The client of one region, whose methods a test can replace. */
+  const regionOf = (atoll: AtollClient<D>, name: Region) =>
+    clients.get(atoll)?.find(({ region }) => region === name) as Writable<RegionClient>;
+
+  /** What a read returns in each region, once both have everything that either has stored. */
+  async function everywhere<T>(read: (session: Session<D>) => Promise<T>): Promise<readonly T[]> {
+    const token = (await Promise.all(names.map((name) => regionOf(client(name), name).barrier()))).join();
+    return Promise.all(names.map((name) => read(client(name).session({ token }))));
+  }
+
+  return {
+    servers: {
+      cut: () => servers.cut(),
+      heal: () => servers.heal(),
+      healTowards: (to: Region) => servers.links.heal(to === 'us' ? 'eu' : 'us', to),
+    },
+    doors,
+    client,
+    regionOf,
+    everywhere,
+  };
+}
