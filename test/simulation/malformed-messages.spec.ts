@@ -218,6 +218,7 @@ const responses: { readonly [Kind in Response['kind']]: Extract<Response, { read
   },
   database: {
     kind: 'database',
+    isStopped: true,
     streams: [{ shard: 0, ...dot, hash: 'h', end: 1 }],
     renewals: { actor: 'eu~1', count: 1, signature: 's' },
     succession,

@@ -14,6 +14,7 @@ const nothing: Findings = {
   nowMillis: 0,
   regions: ['us', 'ap'],
   responses: new Map(),
+  stopped: [],
   isTopicRead: false,
   heartbeat: undefined,
   process: { renewals: 0, wasPaused: false },

@@ -39,7 +39,7 @@ export interface Check {
   /** The database has never served, and may have replaced the real one. */
   readonly isFirst: boolean;
   readonly beganMillis: number;
-  /** The regions that have not responded, and are not removed. */
+  /** The regions that have not responded or have stopped, and are not removed. */
   readonly silent: readonly string[];
   /** The last events in the region's own topic were compared with the database. */
   readonly isTopicRead: boolean;
@@ -61,6 +61,8 @@ export interface Findings {
   readonly regions: readonly string[];
   /** By region that has responded in this round, and has no event that the database lacks: the renewals that it remembers. */
   readonly responses: ReadonlyMap<string, number>;
+  /** The regions that have responded in this round that they have stopped. They may have been restored together with this one. */
+  readonly stopped: readonly string[];
   readonly isTopicRead: boolean;
   readonly heartbeat: LastHeartbeat | undefined;
   /** The last renewal of this process; 0 for none. `wasPaused`: since then, so other processes may have continued without it. */
@@ -176,10 +178,12 @@ function newCheck({ database, nowMillis, regions }: Findings): Check {
 }
 
 function withFindings(check: Check, findings: Findings): Check {
-  const { regions, responses, nowMillis } = findings;
+  const { regions, responses, stopped, nowMillis } = findings;
+  const isSilent = (region: string): boolean =>
+    (check.silent.includes(region) && !responses.has(region)) || (!check.isFirst && stopped.includes(region));
   return {
     ...check,
-    silent: check.silent.filter((region) => regions.includes(region) && !responses.has(region)),
+    silent: regions.filter(isSilent),
     isTopicRead: check.isTopicRead || findings.isTopicRead,
     heartbeat: check.heartbeat ?? findings.heartbeat,
     renewals: Math.max(check.renewals, ...responses.values()),
@@ -285,7 +289,7 @@ function describeCheck(region: string, state: RegionState): string {
     check.isTopicRead && check.heartbeat !== undefined
       ? 'has no recent heartbeat of this database'
       : 'does not respond';
-  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions do not respond: ${check.silent.join(', ')}. It continues when they do.`;
+  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent or have stopped: ${check.silent.join(', ')}. It continues when they respond.`;
   const join = `atoll region join ${region}`;
   if (check.isFirst) return `${waits} If they are lost for good, run: ${join}`;
   return `${waits} If the database was restored, or may have been, run: ${join} --apply. If you are certain that it was not, run: ${join} --not-restored --apply`;

@@ -62,11 +62,12 @@ export function buildLifecycle(
       await removals.stop();
     },
   };
+  const lifecycle = new RegionLifecycle(context, { joining });
   return {
-    region: new RegionLifecycle(context, { joining }),
+    region: lifecycle,
     forks: new Forks(context, { workQueue, requests, peerTracker, lostCommits }),
     joining,
-    handlers: lifecycleHandlers(context, { successions, shardRemovals, peerTracker }),
+    handlers: lifecycleHandlers(context, { successions, shardRemovals, peerTracker, lifecycle }),
     runnable,
   };
 }

@@ -55,9 +55,9 @@ export interface DatabaseGuardParts {
 }
 
 /** What the witnesses have said in one round. */
-type Answers = Pick<Findings, 'responses' | 'isTopicRead' | 'heartbeat'>;
+type Answers = Pick<Findings, 'responses' | 'stopped' | 'isTopicRead' | 'heartbeat'>;
 
-const noAnswers: Answers = { responses: new Map(), isTopicRead: false, heartbeat: undefined };
+const noAnswers: Answers = { responses: new Map(), stopped: [], isTopicRead: false, heartbeat: undefined };
 
 const roundMillis = 250;
 /** Pause between two questions whether this database was replaced. */
@@ -178,9 +178,11 @@ export class DatabaseGuard {
 
   private async askWitnesses(check: Check): Promise<Answers> {
     const responses = new Map<string, number>();
+    const stopped: string[] = [];
     const ask = async (region: string): Promise<void> => {
       const response = await this.ask(region);
-      if (response && (await this.hasNoLaterEvent(region, response)))
+      if (response?.isStopped === true) stopped.push(region);
+      if (response && check.silent.includes(region) && (await this.hasNoLaterEvent(region, response)))
         responses.set(region, this.renewalsIn(response));
     };
     // A new database needs the heartbeat only while regions are silent.
@@ -188,10 +190,11 @@ export class DatabaseGuard {
     const [isTopicRead, heartbeat] = await Promise.all([
       check.isTopicRead || unlessKafkaIsDown(() => this.compareTopic()),
       needsHeartbeat ? unlessKafkaIsDown(() => this.readHeartbeat()) : undefined,
-      Promise.all(check.silent.map(ask)),
+      // A region that has responded may have noticed its own loss since.
+      Promise.all((check.isFirst ? check.silent : this.parts.regions).map(ask)),
     ]);
     this.refuseIfRemoved();
-    return { responses, isTopicRead: isTopicRead === true, heartbeat };
+    return { responses, stopped, isTopicRead: isTopicRead === true, heartbeat };
   }
 
   /** Reads the database after the answers, which can only name renewals that it has had. */

@@ -7,6 +7,7 @@ import type { RequestHandlers } from '../protocol/request-router.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { RegionLifecycle } from './region-lifecycle.js';
 import type { ShardRemovals } from './shard-removals.js';
 import type { Successions } from './successions.js';
 
@@ -14,15 +15,21 @@ export interface LifecycleHandlersParts {
   readonly successions: Pick<Successions, 'handle'>;
   readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'state'>;
 }
 
 /** The requests of regions that check their database, join, or remove another region. */
 export function lifecycleHandlers(
   { log }: RegionContext,
-  { successions, shardRemovals, peerTracker }: LifecycleHandlersParts,
+  { successions, shardRemovals, peerTracker, lifecycle }: LifecycleHandlersParts,
 ) {
   return {
-    database: { serve: (_request, region) => mapStorageErrors(() => databaseOf(region, log, peerTracker)) },
+    database: {
+      async serve(_request, region) {
+        const known = await mapStorageErrors(() => databaseOf(region, log, peerTracker));
+        return lifecycle.state.name === 'stopped' ? { ...known, isStopped: true } : known;
+      },
+    },
     join: {
       authorize({ succession }, region) {
         const owner = regionOf(succession.actor);

@@ -76,6 +76,22 @@ describe('a region that is restored while its Kafka is down and one region is cu
   });
 });
 
+it('does not take the responses of regions as evidence that have lost commits themselves', async () => {
+  const world = await started();
+  const snapshots = regions.map((region) => [region, snapshotOf(world, region)] as const);
+  for (const region of regions) await like(world, region);
+  await world.converged();
+  for (const region of regions) await stop(world, region);
+  world.clusters.cluster('ap').crash();
+  for (const [region, snapshot] of snapshots) world.databases.set(region, snapshot.restartServer());
+  for (const region of regions) await world.start(region);
+  await world.clock.advance(30_000);
+  expect(regions.map((region) => stateOf(world, region))).toEqual(['stopped', 'stopped', 'checking']);
+
+  world.clusters.cluster('ap').restart();
+  await reaches(world, 'ap', 'stopped');
+});
+
 describe('an ordinary restart of Postgres while one region is down', () => {
   async function restart(world: MemoryWorld): Promise<void> {
     await stop(world, 'eu');

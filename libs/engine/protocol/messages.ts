@@ -189,8 +189,10 @@ const response = variants({
   /**
    * `streams`: the last stored event of each stream that a database of the asking region has created, or that has ended. `end`: the
    * last one that any region had when they continued without that database. `succession`: the latest one that was accepted.
+   * `isStopped`: the database of the responding region lacks commits itself.
    */
   database: {
+    isStopped: optional(flag),
     streams: list(
       object({ shard, actor, seq: count(), hash: text(64), end: optional(count()) }),
       actorsMax * shardsMax,

@@ -41,7 +41,7 @@ export class Observer {
    */
   private readonly unawaited = new Set<string>();
   private readonly storedBefore = new Map<string, number>();
-  /** Restored databases that lack commits, with their actor, and whether their Kafka showed that at the time. */
+  /** Restored databases that lack commits, with their actor, and whether that was known at the time. */
   private readonly restored = new Map<
     MemoryDatabase,
     { readonly actor: string; readonly wasShown: boolean }
@@ -148,19 +148,19 @@ export class Observer {
     }
     const isNew = !next.isConfirmed && next.renewals === 0;
     if (!isNew && (lacksCommits || this.restored.has(before)))
-      this.restored.set(next, { actor, wasShown: this.isLossInKafka(next) });
+      this.restored.set(next, { actor, wasShown: this.isLossKnown(next) });
   }
 
-  /** PROTOCOL §9: a restored database never continues under its actor while its own Kafka has a later event of it. */
+  /** PROTOCOL §9: a restored database never continues under its actor while its Kafka and another region have later events of it. */
   databaseConfirmed(region: string): void {
     const { memory } = this.world.database(region);
     const restore = this.restored.get(memory);
     if (restore?.actor !== memory.identity.actor || !memory.isServerChecked) return;
     this.restored.delete(memory);
-    if (restore.wasShown && this.isLossInKafka(memory))
+    if (restore.wasShown && this.isLossKnown(memory))
       this.promiseBroken(
         new BrokenInvariant(
-          `§9: ${region} continues as ${restore.actor}, although its Kafka has events that its database lacks`,
+          `§9: ${region} continues as ${restore.actor}, although its Kafka and another region have events that its database lacks`,
         ),
       );
     this.world.note(`${region} has not noticed its restore`);
@@ -172,6 +172,13 @@ export class Observer {
   wasRestored(region: string): boolean {
     const { memory } = this.world.database(region);
     return this.restored.get(memory)?.actor === memory.identity.actor;
+  }
+
+  private isLossKnown(memory: MemoryDatabase): boolean {
+    const { actor } = memory.identity;
+    const hasLater = ({ shards }: MemoryDatabase): boolean =>
+      shards.some(({ cursors }, shard) => (cursors.get(actor)?.stored ?? 0) > memory.shard(shard).lastSeq);
+    return this.world.databases.some(hasLater) && this.isLossInKafka(memory);
   }
 
   private isLossInKafka(memory: MemoryDatabase): boolean {

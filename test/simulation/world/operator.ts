@@ -11,6 +11,9 @@ import type { SimWorld } from './sim-world.js';
 import type { Feature, Swarm } from './swarm.js';
 
 const commandMillisMax = 25_000;
+/** How often each kind of planned work is done in a run, if not four times. */
+const timesPlanned: Partial<Record<Feature, number>> = { moves: 8, disputes: 1, escrow: 1 };
+
 const statusMillisMax = 3_000;
 const waitMillis = 1_200;
 
@@ -75,6 +78,10 @@ export class Operator {
     const work: Partial<Record<Feature, (random: SeededRandom, region: string) => Promise<unknown>>> = {
       deploys: (random, region) => world.deploy(region, random.chance(0.8) ? 'second' : 'first'),
       disputes: (random, region) => this.deployRivals(random, region),
+      escrow: (random, region) => {
+        const to = random.pick(world.others(region));
+        return this.run(region, `escrow drain --to ${to}`, ({ process }) => process.drainEscrow(to, true));
+      },
       moves: (random, region) =>
         this.moveType(region, {
           type: random.pick(swarm.entities).type,
@@ -94,7 +101,7 @@ export class Operator {
       },
     };
     const repeat = (feature: Feature): readonly Promise<void>[] =>
-      Array.from({ length: feature === 'moves' ? 8 : feature === 'disputes' ? 1 : 4 }, async (_, at) => {
+      Array.from({ length: timesPlanned[feature] ?? 4 }, async (_, at) => {
         const random = this.random.branch(`${feature} ${at}`);
         await world.pause(random.fraction() * swarm.spanMillis * (feature === 'disputes' ? 0.6 : 1));
         await work[feature]?.(random, random.pick(world.regions));
