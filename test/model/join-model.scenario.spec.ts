@@ -17,7 +17,7 @@ const once: JoinBounds = { restores: ['eu'], writers: ['us~1', 'eu~1', 'eu~2'] }
 const twice: JoinBounds = { restores: ['eu', 'eu'], writers: ['eu~1'] };
 const twoRegions: JoinBounds = { restores: ['eu', 'ap'], writers: ['eu~1'] };
 const twiceWithWrites: JoinBounds = { ...twice, writers: ['eu~1', 'eu~2'] };
-const twoRegionsWithWrites: JoinBounds = { ...twoRegions, writers: ['eu~1', 'ap~1'] };
+const twoRegionsWithWrites: JoinBounds = { ...twoRegions, writers: ['eu~1', 'ap~1'], asksAtOnce: true };
 
 const stored = /stores the event of eu~1, which was declared lost/;
 const dropped = /is lost although it had reached Kafka/;
@@ -107,7 +107,7 @@ const leftOutRules: readonly LeftOutRule[] = [
 ];
 
 describe('joining', () => {
-  it.each([once, twice, twiceWithWrites, sized({ short: twoRegions, full: twoRegionsWithWrites })])(
+  it.each([once, twice, twiceWithWrites, twoRegions, ...sized({ short: [], full: [twoRegionsWithWrites] })])(
     'keeps what had reached Kafka, and no lost event returns: restores of $restores, events of $writers',
     (bounds) => {
       const model = new JoinModel(joinRules, bounds);

@@ -76,12 +76,17 @@ export interface JoinBounds {
   readonly restores: readonly Exclude<Region, 'us'>[];
   /** The actors that may create an event. */
   readonly writers: readonly Actor[];
+  /** Nothing else happens between the two requests of a round. It keeps a large system within reach. */
+  readonly asksAtOnce?: boolean;
 }
 
 /** The functions of the product that a test replaces, to leave a rule out. The model calls the others directly. */
 export const joinRules = { advanceJoin, receives, judgeSuccession, takesFromKafka, countsForStability };
 
 export type JoinRules = typeof joinRules;
+
+/** Limits the memory of a large search. */
+const exchangesMax = 200_000;
 
 const noReports: ShardReports = new Map();
 
@@ -197,11 +202,14 @@ export class JoinModel implements Model<State> {
 
   /** The step `accept`: one request and its response at a time. */
   private *requests(state: State, before: Database): Iterable<Step<State>> {
+    if (this.exchanges.size > exchangesMax) this.exchanges.clear();
     const kafka = this.bounds.writers.map((event) => state.published[event]).join();
     for (const region of otherRegions(before).filter((one) => !before.arrived.has(one))) {
       const key = `${this.idOf(before)} ${this.idOf(state.databases[region])} ${kafka}`;
       const { name, own, other } = getOrPut(this.exchanges, key, () => this.exchange(state, before, region));
-      yield { name, to: withDatabase(withDatabase(state, other), own) };
+      const to = withDatabase(withDatabase(state, other), own);
+      if (!this.bounds.asksAtOnce || own.arrived.size === 0) yield { name, to };
+      else for (const next of this.requests(to, own)) yield { ...next, name: `${name}; ${next.name}` };
     }
     if (before.arrived.size > 0)
       yield { name: `${before.actor} stops waiting`, to: withDatabase(state, this.proceed(state, before)) };
