@@ -608,6 +608,15 @@ export const mutants = [
     test: 'does not skip a region',
   },
   {
+    rule: '§9',
+    name: 'a region fetches from one that it has removed',
+    file: 'libs/engine/anti-entropy/anti-entropy.ts',
+    find: 'actors.removed.has(source)',
+    replace: 'false',
+    spec: 'libs/engine/region/unfinished-operations.spec.ts',
+    test: 'takes nothing from the returned region',
+  },
+  {
     rule: '§10',
     name: 'a process uses its clock although all others differ from it',
     file: 'libs/engine/batch/create-events.ts',

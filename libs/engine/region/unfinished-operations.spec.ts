@@ -11,7 +11,7 @@ import {
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { like, likesIn } from '@atoll/simulation/world-steps.js';
 import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
-import { encodeLocalMessage } from '../protocol/messages.js';
+import { decodeRequest, encodeLocalMessage } from '../protocol/messages.js';
 
 const regions = ['ap', 'eu', 'us'];
 const wait = { maxWaitMillis: 10_000 };
@@ -225,6 +225,32 @@ describe('a removal', () => {
     await follow(world, removal!.back);
     expect(await likesIn(world, 'us')).toBe(1);
     expect(await becomesStable(world, 'us')).toBe(true);
+  });
+
+  it('that is complete in one region takes nothing from the returned region in another', async () => {
+    const world = await started();
+    await like(world, 'eu');
+    await world.converged();
+    // The others learn of the second write by heartbeats, and cannot fetch it.
+    for (const other of ['us', 'ap']) {
+      world.loseRecordsTo(other, true);
+      world.links.cut(other, 'eu');
+    }
+    await like(world, 'eu');
+    await world.clock.advance(1_000);
+    await stop(world, 'eu');
+    // ap cannot complete the removal.
+    world.changedResponses.set('us', (request, response) =>
+      decodeRequest(request, testHashing).kind === 'removal' ? new Uint8Array() : response,
+    );
+    await follow(world, [{ action: 'remove', region: 'eu' }]);
+    expect(await operationsIn(world, 'us')).toMatchObject([{ operation: 'close-region' }]);
+    world.links.healAll();
+    await follow(world, [{ action: 'start', region: 'eu' }]);
+    world.changedResponses.clear();
+    await world.clock.advance(5_000);
+    for (const region of ['us', 'ap']) expect(await likesIn(world, region)).toBe(1);
+    expect(await becomesStable(world, 'ap')).toBe(true);
   });
 
   it('does not skip a region that only this one has removed', async () => {
