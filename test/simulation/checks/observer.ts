@@ -21,7 +21,9 @@ import { StrongChecks } from './strong-checks.js';
 
 /** Sees every commit and every response of a run, and checks the invariants at once. */
 export class Observer {
-  readonly oracle = new CausalOracle(({ shard, dot }) => this.isLost(shard, dot));
+  readonly oracle = new CausalOracle(
+    ({ shard, dot }) => this.isLost(shard, dot) || this.isDiscarded(shard, dot),
+  );
   /** Events that no other database stored when theirs was lost, by `formatDot`. Some return from Kafka, or were on their way. */
   readonly lost = new Set<string>();
   lostDatabases = 0;
@@ -107,13 +109,14 @@ export class Observer {
    * region. This covers read-your-writes, monotonic reads, monotonic writes and writes-follow-reads.
    */
   checkSession(
+    region: string,
     past: ReadonlySet<string>,
     entity: EntityRef,
     seen: VersionVector,
     what: 'read' | 'wrote',
   ): void {
     const missing = this.oracle.missingFrom(past, entity, seen);
-    if (missing !== undefined)
+    if (missing !== undefined && !this.isRemoved(region))
       this.promiseBroken(
         new BrokenInvariant(
           `INV-10: a session saw ${missing} of ${entityKey(entity)}, then ${what} without it`,
@@ -204,6 +207,18 @@ export class Observer {
     return this.lost.has(formatDot(dot, shard)) || this.world.databases.some(isEnded);
   }
 
+  /** The version of an entity includes a discarded event only together with a later one of its actor. */
+  private isDiscarded(shard: number, dot: Dot): boolean {
+    return this.world.databases.some((one) => one.shard(shard).discarded.has(dotKey(dot)));
+  }
+
+  /** PROTOCOL §9: the other regions do not wait for a removed one, so tokens and dependencies no longer name what it lacks. */
+  private isRemoved(region: string): boolean {
+    return this.world.databases.some(({ shards }) =>
+      shards.some(({ actors }) => actors.removed.get(region)?.isComplete === true),
+    );
+  }
+
   /** How far a region has ever stored a stream: before a restore, it may have stored more than now. */
   private storedIn(region: string, shard: number, actor: string): number {
     const now = this.world.database(region).memory.shard(shard).cursors.get(actor)?.stored ?? 0;
@@ -239,7 +254,7 @@ export class Observer {
         if (!isAwaited(row)) this.unawaited.add(`${region} ${formatDot(row.dot, shard)}`);
       return entities.flatMap((row) => this.oracle.recordShown(region, row.entity, seenOf(row.state)));
     });
-    for (const effect of fresh) {
+    for (const effect of this.isRemoved(region) ? [] : fresh) {
       const cause = this.oracle.missingCause(region, effect, ({ name }) =>
         this.unawaited.has(`${region} ${name}`),
       );

@@ -165,7 +165,7 @@ export class Client {
       return response?.retryable === false;
     }
     acknowledge(response, acks);
-    this.received(past, { entity, seen: response.seen, session: response.session }, 'wrote');
+    this.received(region, past, { entity, seen: response.seen, session: response.session }, 'wrote');
     return true;
   }
 
@@ -181,7 +181,7 @@ export class Client {
       return this.refused(`${level.kind} read in ${region}`, read);
     world.tally(`${level.kind} read`);
     world.observer.wasRead(region, read, { level, atMillis: invokedMillis });
-    this.received(past, read, 'read');
+    this.received(region, past, read, 'read');
     if (level.kind !== 'strong') return;
     this.history.strongReads.push({ entity, value: read.value, invokedMillis, completedMillis: world.now });
     if (entity.type === 'account')
@@ -222,6 +222,7 @@ export class Client {
   }
 
   private received(
+    region: string,
     past: ReadonlySet<string>,
     {
       entity,
@@ -231,7 +232,7 @@ export class Client {
     what: 'read' | 'wrote',
   ): void {
     const { observer } = this.world;
-    observer.checkSession(past, entity, seen, what);
+    observer.checkSession(region, past, entity, seen, what);
     observer.oracle.responseReceived(this.id, past, { entity, seen, causal: this.isCausal });
     this.session = session;
     this.known.set(entityKey(entity), { seen });

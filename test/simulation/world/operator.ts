@@ -180,6 +180,7 @@ export class Operator {
     if (!process) return;
     const refusal = process.engine.notServing();
     if (refusal?.code === 'database_replaced') return this.join(region, random);
+    if (refusal?.message.includes('Start the region with an empty database')) return this.rebuild(region);
     // The region waits for evidence about its database. Mostly the operator waits too.
     if (refusal?.message.includes('atoll region join') && random.chance(0.3)) {
       const notRestored = !this.world.observer.wasRestored(region) && random.chance(0.6);
