@@ -10,3 +10,18 @@ export async function collectGarbage(): Promise<void> {
   await nextTurn();
   gc();
 }
+
+export interface LiveMemory {
+  readonly heapBytes: number;
+  /** Buffers, and strings that V8 keeps outside its heap. */
+  readonly externalBytes: number;
+}
+
+/** The memory of all objects that can still be reached. */
+export async function liveMemory(): Promise<LiveMemory> {
+  await collectGarbage();
+  // Buffers are freed in the background. The next collection waits for that.
+  await collectGarbage();
+  const { heapUsed, external } = process.memoryUsage();
+  return { heapBytes: heapUsed, externalBytes: external };
+}

@@ -17,6 +17,8 @@ export interface BenchmarkContext {
   readonly progress: (step: string, share?: number) => void;
   /** For CPU profiles of the regions' processes. */
   readonly profileDirectory?: string | undefined;
+  /** Replaces the size of `soak`. */
+  readonly soak: { readonly changes?: number; readonly entities?: number };
   /** Registers what must be stopped at the end of the benchmark. */
   readonly onEnd: (stop: () => Promise<unknown>) => void;
 }

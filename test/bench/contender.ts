@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 
 /** CPU time since the start of the process, and its resident memory. */
-interface ProcessUsage {
+export interface ProcessUsage {
   readonly cpuMicros: number;
   readonly residentBytes: number;
 }
@@ -43,22 +43,22 @@ const closeMillisMax = 15_000;
  * Starts the module that calls `serveContender(open)`, and waits until it is ready. The process stops at the
  * end of the benchmark.
  *
- * @param profileDirectory where the process writes a CPU profile at its end
+ * @param nodeOptions for example `--max-old-space-size=512`
  * @throws Error with the stack of the error in the other process
  */
 export async function startContender<O extends Open>(
   { onEnd }: { readonly onEnd: (stop: () => Promise<unknown>) => void },
   module: URL,
   settings: Parameters<O>[0],
-  profileDirectory?: string,
+  nodeOptions: readonly string[] = [],
 ): Promise<ContenderOf<O>> {
   const child = fork(fileURLToPath(module), [], {
-    execArgv: profileDirectory === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profileDirectory}`],
+    execArgv: [...nodeOptions],
     env: { NODE_COMPILE_CACHE: join(tmpdir(), 'node-compile-cache'), ...process.env },
     serialization: 'advanced',
     // In its own session, like a service: Linux divides CPU time between sessions first.
     detached: true,
-    stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
   onEnd(async () => {
     if (child.exitCode !== null || child.signalCode !== null) return;

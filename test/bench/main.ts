@@ -21,6 +21,7 @@ import { latencyBenchmark } from './benchmarks/latency.js';
 import { overloadBenchmark } from './benchmarks/overload.js';
 import { readBenchmark } from './benchmarks/read.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
+import { soakBenchmark } from './benchmarks/soak.js';
 import { stallBenchmark } from './benchmarks/stall.js';
 import { textBenchmark } from './benchmarks/text.js';
 import { writeBenchmark } from './benchmarks/write.js';
@@ -45,6 +46,7 @@ const benchmarks: readonly Benchmark[] = [
   catchUpBenchmark,
   growthBenchmark,
   overloadBenchmark,
+  soakBenchmark,
 ];
 
 const usage = `usage: npm run bench -- [options]
@@ -57,6 +59,8 @@ const usage = `usage: npm run bench -- [options]
   --driver NAME    platformatic (default) or kafkajs
   --profile DIR    write CPU profiles of the regions' processes to DIR
   --stack FILE     use the running development stack that FILE (its stack.json) describes
+  --changes N      for soak: acknowledged changes (default 2000000)
+  --entities N     for soak: entities that they go to (default 50000)
   --help           show this
 `;
 
@@ -72,6 +76,8 @@ function readArguments() {
       driver: { type: 'string', default: 'platformatic' },
       profile: { type: 'string' },
       stack: { type: 'string' },
+      changes: { type: 'string' },
+      entities: { type: 'string' },
       help: { type: 'boolean', short: 'h', default: false },
     },
   });
@@ -85,7 +91,17 @@ function readArguments() {
   if (json !== undefined) checkWritable(dirname(resolve(json)));
   const descriptor =
     stack === undefined ? undefined : (JSON.parse(readFileSync(stack, 'utf8')) as StackDescriptor);
-  return { ...values, driver, stack: descriptor } as const;
+  const { changes, entities } = values;
+  const soak = {
+    ...(changes !== undefined && { changes: readCount('--changes', changes) }),
+    ...(entities !== undefined && { entities: readCount('--entities', entities) }),
+  };
+  return { ...values, driver, stack: descriptor, soak } as const;
+}
+
+function readCount(option: string, text: string): number {
+  if (!/^[1-9]\d*$/.test(text)) throw new Error(`${option}: expected a whole number above 0, got "${text}"`);
+  return Number(text);
 }
 
 function checkWritable(directory: string): void {
@@ -107,7 +123,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
   try {
     const scale: Scale = options.smoke ? 'smoke' : 'full';
     const postgres = await servers.postgresSettings();
-    const { driver, profile: profileDirectory } = options;
+    const { driver, profile: profileDirectory, soak } = options;
     for (const { name, run } of benchmarks.filter(
       (one) => options.only.length === 0 || options.only.includes(one.name),
     )) {
@@ -116,6 +132,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
         driver,
         servers,
         profileDirectory,
+        soak,
         progress: (step: string, share?: number) => progress(`${name}: ${step}`, share),
       } as const;
       const result = { name, ...(await checkOtherWork(servers, () => withCleanUp(context, run))) };

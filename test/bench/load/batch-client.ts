@@ -10,9 +10,11 @@ export interface ChangeMessage {
     readonly op: string;
     readonly argumentsJson: string;
   }[];
+  readonly mutationId?: string;
 }
 
 interface OutcomesMessage {
+  readonly session?: string;
   readonly outcomes: readonly { readonly ok: boolean; readonly error?: { readonly code: string } | null }[];
 }
 
@@ -30,11 +32,11 @@ const list = (type: string, id: number) => ({ rule: 'repeated', type, id });
 const messages = fromJSON({
   nested: {
     Operation: { fields: { field: text(1), op: text(2), argumentsJson: text(3) } },
-    Change: { fields: { type: text(1), id: text(2), operations: list('Operation', 4) } },
+    Change: { fields: { type: text(1), id: text(2), operations: list('Operation', 4), mutationId: text(7) } },
     Request: { fields: { changes: list('Change', 1) } },
     Problem: { fields: { code: text(4) } },
     Outcome: { fields: { ok: { type: 'bool', id: 1 }, error: { type: 'Problem', id: 3 } } },
-    Outcomes: { fields: { outcomes: list('Outcome', 1) } },
+    Outcomes: { fields: { outcomes: list('Outcome', 1), session: text(3) } },
     ErrorInfo: { fields: { reason: text(1) } },
     Any: { fields: { value: { type: 'ErrorInfo', id: 2 } } },
     Status: { fields: { details: list('Any', 3) } },
@@ -54,13 +56,15 @@ const responseMillisMax = 10_000;
  */
 const responseWindowBytes = 256 * 1024;
 
+export interface BatchResult {
+  /** Per change the code of its error, or `undefined` if it was written. */
+  readonly errors: readonly (string | undefined)[];
+  readonly session: string | undefined;
+}
+
 export interface BatchClient {
-  /**
-   * Calls the batch RPC. Never rejects.
-   *
-   * @returns per change the code of its error, or `undefined` if it was written
-   */
-  write(changes: readonly ChangeMessage[]): Promise<readonly (string | undefined)[]>;
+  /** Calls the batch RPC. Never rejects. @param session a session token */
+  write(changes: readonly ChangeMessage[], session?: string): Promise<BatchResult>;
   close(): void;
 }
 
@@ -72,21 +76,23 @@ export function openBatchClient(address: string): BatchClient {
   const { serialize } = message<{ readonly changes: readonly ChangeMessage[] }>('Request');
   const { deserialize } = message<OutcomesMessage>('Outcomes');
   return {
-    write: (changes) =>
+    write: (changes, session) =>
       new Promise((resolve) => {
+        const metadata = new Metadata();
+        if (session !== undefined) metadata.set('atoll-session', session);
         client.makeUnaryRequest(
           '/atoll.v1.Atoll/Batch',
           serialize,
           deserialize,
           { changes },
-          new Metadata(),
+          metadata,
           { deadline: Date.now() + responseMillisMax },
           (error, response) => {
             const failure = error === null ? 'no response' : codeOf(error);
             const outcomes = response?.outcomes.map(({ ok, error: problem }) =>
               ok ? undefined : (problem?.code ?? 'no code'),
             );
-            resolve(outcomes ?? changes.map(() => failure));
+            resolve({ errors: outcomes ?? changes.map(() => failure), session: response?.session });
           },
         );
       }),

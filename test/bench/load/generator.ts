@@ -2,6 +2,7 @@ import { raisePriority, serveContender } from '../contender.js';
 import { sharedMillis } from '../machine.js';
 import { percentilesOf, type Percentiles } from '../statistics.js';
 import { openBatchClient, type ChangeMessage } from './batch-client.js';
+import { FeedClient, writeCarts, type FeedSettings } from './cart-load.js';
 import { documentId, documentLoad } from './documents.js';
 import { closedLoop, openLoop, type LoopResult, type OpenLoop, type OpenLoopResult } from './loops.js';
 
@@ -38,11 +39,12 @@ export interface BatchedWrites {
 const tickMillis = 10;
 const requestWritesMax = 256;
 
-/** Writes documents over the public batch RPC. */
+/** Writes over the public batch RPC. */
 export async function openGenerator({ grpc }: GeneratorSettings) {
   raisePriority();
   const client = openBatchClient(grpc);
   const load = documentLoad();
+  const feeds: FeedClient[] = [];
   let isStopped = false;
   const nextChange = (): ChangeMessage => ({
     type: 'document',
@@ -67,9 +69,9 @@ export async function openGenerator({ grpc }: GeneratorSettings) {
       const send = async (): Promise<void> => {
         const sent = due;
         due = [];
-        const outcomes = await client.write(sent.map(nextChange));
+        const { errors } = await client.write(sent.map(nextChange));
         const now = sharedMillis();
-        for (const [at, error] of outcomes.entries()) {
+        for (const [at, error] of errors.entries()) {
           const start = sent[at] ?? now;
           if (error !== undefined) {
             refused[error] = (refused[error] ?? 0) + 1;
@@ -108,12 +110,23 @@ export async function openGenerator({ grpc }: GeneratorSettings) {
     /** Writes as much as possible with a fixed number of writes in flight. */
     async saturate({ inFlight, batch, seconds }: BatchedWrites): Promise<LoopResult> {
       const result = await closedLoop({ inFlight: inFlight / batch, seconds }, async () => {
-        const outcomes = await client.write(Array.from({ length: batch }, nextChange));
-        const error = outcomes.find((outcome) => outcome !== undefined);
+        const { errors } = await client.write(Array.from({ length: batch }, nextChange));
+        const error = errors.find((code) => code !== undefined);
         if (error !== undefined) throw new Error(`a write failed: ${error}`);
       });
       return { ...result, count: result.count * batch };
     },
+
+    writeCarts,
+
+    /** Follows a change feed. @returns its number */
+    async follow(settings: FeedSettings): Promise<number> {
+      const feed = new FeedClient(settings);
+      await feed.started;
+      return feeds.push(feed) - 1;
+    },
+    notices: (feed: number) => Promise.resolve(feeds[feed]?.notices ?? 0),
+    unfollow: (feed: number) => Promise.resolve(feeds[feed]?.close()),
 
     close: () => Promise.resolve(client.close()),
   };

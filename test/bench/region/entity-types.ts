@@ -16,7 +16,7 @@ import {
 const bodies = z.string().max(4096);
 
 /** `document` is what most benchmarks write to. The other types have one merge policy each. */
-export const benchTypes = defineAtoll({
+const declaration = defineAtoll({
   entities: {
     document: entity({ fields: { body: lastWriterWins(bodies) } }),
     choice: entity({ fields: { body: multiValue(bodies) } }),
@@ -27,7 +27,10 @@ export const benchTypes = defineAtoll({
     record: entity({ fields: { best: maxRegister() } }),
     note: entity({ fields: { body: text() } }),
   },
-}).entityTypes;
+});
+export default declaration;
+
+export const benchTypes = declaration.entityTypes;
 
 /** For each merge policy an entity type, and a typical write. */
 export const policyWrites = {

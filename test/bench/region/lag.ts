@@ -3,7 +3,7 @@ import { startContender, type ContenderOf } from '../contender.js';
 import { refusedCount, type OpenLoop, type OpenLoopResult } from '../load/loops.js';
 import { percentilesOf, type Percentiles } from '../statistics.js';
 import type { openFeedReader } from './feed-reader.js';
-import type { RegionSettings } from './open-region.js';
+import type { RegionSettings } from './region-settings.js';
 import { startGenerator, startRegion, type Generator, type Region } from './regions.js';
 
 /** Replication to another region at a fixed rate. */

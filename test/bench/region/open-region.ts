@@ -1,8 +1,5 @@
-import { createHash } from 'node:crypto';
 import { Module, type DynamicModule } from '@nestjs/common';
-import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
 import { createJsonLog } from '@atoll/adapters/metrics/json-log.js';
-import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import type { RegionPorts, RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
@@ -23,19 +20,7 @@ import {
 import { listen } from '@atoll/region/start-region.js';
 import { TelemetryModule } from '@atoll/region/telemetry/telemetry.module.js';
 import { benchTypes as types } from './entity-types.js';
-
-/** Plain data, so that it can be sent to the process of the region. */
-export interface RegionSettings {
-  readonly region: string;
-  readonly postgresUrl: string;
-  /** Brokers of each region, as reachable from this one. */
-  readonly kafka: Readonly<Record<string, readonly string[]>>;
-  /** gRPC address of each other region, as reachable from this one. */
-  readonly peers: Readonly<Record<string, string>>;
-  readonly http: string;
-  readonly grpc: string;
-  readonly driver: KafkaDriverName;
-}
+import { environmentOf, type RegionSettings } from './region-settings.js';
 
 export interface OpenRegion {
   readonly process: RegionProcess;
@@ -51,27 +36,11 @@ class BenchAppModule {}
  * @param instrument changes the ports before the engine uses them
  */
 export async function openRegion(
-  { region, postgresUrl, kafka, peers, http, grpc, driver }: RegionSettings,
+  regionSettings: RegionSettings,
   instrument: (ports: RegionPorts) => RegionPorts,
 ): Promise<OpenRegion> {
-  const members = Object.keys(kafka);
-  const perRegion = (values: Readonly<Record<string, string | readonly string[]>>): string =>
-    Object.entries(values)
-      .map(([name, value]) => `${name}=${String(value)}`)
-      .join(';');
-  // Each region runs in its own process, so all of them derive the same keys.
-  const keys = createRegionKeys(members, (name) => createHash('sha256').update(`keys of ${name}`).digest());
-  const settings = await readSettings({
-    ATOLL_REGION: region,
-    ATOLL_POSTGRES_URL: postgresUrl,
-    ATOLL_KAFKA: perRegion(kafka),
-    ATOLL_KAFKA_DRIVER: driver,
-    ATOLL_PEERS: perRegion(peers),
-    ...keyEnvironment(region, keys),
-    ATOLL_HTTP: http,
-    ATOLL_GRPC: grpc,
-    ATOLL_CONFIG: 'entity-types.js', // not loaded: the types are imported here
-  });
+  const { region } = regionSettings;
+  const settings = await readSettings(environmentOf(regionSettings));
   const log = createJsonLog({
     level: 'warn',
     common: { region },

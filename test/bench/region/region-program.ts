@@ -7,7 +7,8 @@ import { serveContender } from '../contender.js';
 import { documentId, documentLoad } from '../load/documents.js';
 import { closedLoop, type ClosedLoop, type LoopResult } from '../load/loops.js';
 import { sharedMillis } from '../machine.js';
-import { openRegion, type RegionSettings } from './open-region.js';
+import { openRegion } from './open-region.js';
+import type { RegionSettings } from './region-settings.js';
 import { policyWrites, type PolicyName } from './entity-types.js';
 
 export interface RegionProgramSettings {

@@ -1,10 +1,12 @@
 import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { StackRegion } from '@atoll/devstack/stack.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { startContender, type ContenderOf } from '../contender.js';
 import type { openGenerator } from '../load/generator.js';
 import { freeAddress } from '../servers.js';
-import type { RegionSettings } from './open-region.js';
+import { environmentOf, type RegionSettings } from './region-settings.js';
+import type { openServiceProgram } from './service-program.js';
 import type { openRegionProgram, RegionProgramSettings } from './region-program.js';
 
 export type Region = ContenderOf<typeof openRegionProgram>;
@@ -73,8 +75,51 @@ export function startRegion(
     context,
     module,
     { region, ...options },
-    context.profileDirectory,
+    profileOptions(context),
   );
+}
+
+/** The process writes a CPU profile at its end. */
+function profileOptions({ profileDirectory }: BenchmarkContext): readonly string[] {
+  return profileDirectory === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profileDirectory}`];
+}
+
+export type Service = Awaited<ReturnType<typeof startService>>;
+
+const readyPollMillis = 50;
+
+/** Starts the program that users run, with no other setting for its memory than a heap limit. Resolves when it is ready. */
+export async function startService(context: BenchmarkContext, region: RegionSettings, heapMebibytes: number) {
+  const service = await startContender<typeof openServiceProgram>(
+    context,
+    new URL('./service-program.js', import.meta.url),
+    { ...environmentOf(region), ATOLL_LOG_LEVEL: 'error' },
+    [`--max-old-space-size=${heapMebibytes}`, ...profileOptions(context)],
+  );
+  const pid = await service.pid();
+  const exited = service.never().catch((error: unknown) => error);
+  let isKilled = false;
+  const failed = new Promise<never>((_, reject) => {
+    void exited.then(
+      (cause) => isKilled || reject(new Error(`region ${region.region} has exited`, { cause })),
+    );
+  });
+  const isReady = (): Promise<boolean> =>
+    fetch(`http://${region.http}/readyz`).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  while (!(await Promise.race([isReady(), failed]))) await sleep(readyPollMillis);
+  return {
+    ...service,
+    /** Rejects when the process exits by itself. */
+    failed,
+    async kill(): Promise<void> {
+      isKilled = true;
+      process.kill(pid, 'SIGKILL');
+      await exited;
+    },
+  };
 }
 
 /** Starts a process that writes to a region over gRPC. */
@@ -83,9 +128,12 @@ export function startGenerator(context: BenchmarkContext, { grpc }: RegionSettin
   return startContender<typeof openGenerator>(context, module, { grpc });
 }
 
-/** The links in both directions between the near and the far servers. */
-export function linksOf({ onEnd, servers: { near, far, stack } }: BenchmarkContext) {
-  const links = [stack.link(near.region, far.region), stack.link(far.region, near.region)];
+/** The links in both directions between two regions of the stack. */
+export function linksOf(
+  { onEnd, servers }: BenchmarkContext,
+  [{ region: one }, { region: other }]: readonly [StackRegion, StackRegion] = [servers.near, servers.far],
+) {
+  const links = [servers.stack.link(one, other), servers.stack.link(other, one)];
   const onAll = async (change: (link: (typeof links)[number]) => Promise<void>): Promise<void> => {
     for (const link of links) await change(link);
   };

@@ -1,0 +1,21 @@
+import { pathToFileURL } from 'node:url';
+import { regionProgram } from '@atoll/cli/dev/programs.js';
+import { liveMemory } from '../../collect-garbage.js';
+import { serveContender } from '../contender.js';
+
+/** Runs the bundle that users run, with these settings, and reports its memory. */
+export function openServiceProgram(environment: Readonly<Record<string, string>>) {
+  Object.assign(process.env, environment);
+  // The import resolves only when the region stops.
+  void import(pathToFileURL(regionProgram).href);
+  return Promise.resolve({
+    pid: () => Promise.resolve(process.pid),
+    /** The call fails when the process exits. */
+    never: () => new Promise<never>(() => undefined),
+    liveMemory,
+    /** Since the start of the process. */
+    highestResidentBytes: () => Promise.resolve(process.resourceUsage().maxRSS * 1024),
+  });
+}
+
+serveContender(openServiceProgram);
