@@ -63,6 +63,8 @@ x-region: &region
 
 x-region-environment: &region-environment
   ATOLL_CONFIG: /etc/atoll/atoll.config.js
+  # The containers have no memory limit, from which it would follow.
+  ATOLL_MEMORY_MEBIBYTES: '1024'
   ATOLL_TOKENS: ${ATOLL_TOKENS:?run node scripts/compose-env.mjs first}
   ATOLL_PEER_KEYS: ${ATOLL_PEER_KEYS:?run node scripts/compose-env.mjs first}
   ATOLL_PUBLIC_KEYS: ${ATOLL_PUBLIC_KEYS:?delete .env and run node scripts/compose-env.mjs}

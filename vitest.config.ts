@@ -33,6 +33,7 @@ interface ProjectOptions {
   readonly reuseWorkers?: boolean;
   /** `test` and `expect` need no import. The tests of the examples also run with Jest. */
   readonly globals?: boolean;
+  readonly nodeOptions?: readonly string[];
 }
 
 function project(
@@ -45,6 +46,7 @@ function project(
     globalSetup,
     reuseWorkers = false,
     globals = false,
+    nodeOptions = [],
   }: ProjectOptions,
 ): UserProjectConfigExport {
   return {
@@ -56,6 +58,7 @@ function project(
       environment: 'node',
       globals,
       pool: 'forks',
+      execArgv: [...nodeOptions],
       testTimeout: timeoutMillis,
       hookTimeout: timeoutMillis,
       expect: { poll: { timeout: timeoutMillis } },
@@ -86,6 +89,12 @@ export default defineConfig({
         include: ['libs/**/*.property.spec.ts'],
         timeoutMillis: seconds(600),
         reuseWorkers: true,
+      }),
+      // These files measure the heap. V8 must not free old code meanwhile, and no compilation in the background may keep objects.
+      project('memory', {
+        include: ['test/memory/**/*.spec.ts'],
+        timeoutMillis: seconds(120),
+        nodeOptions: ['--no-flush-bytecode', '--no-concurrent-recompilation'],
       }),
       project('conventions', {
         include: ['test/conventions/**/*.spec.ts'],

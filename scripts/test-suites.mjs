@@ -6,7 +6,7 @@
  * `projects` are those of vitest.config.ts. `inNpmTest` matches the paths that `npm test` runs; without it, it runs none.
  */
 const suites = [
-  { name: 'unit', projects: ['unit', 'properties', 'conventions'], inNpmTest: /./ },
+  { name: 'unit', projects: ['unit', 'properties', 'memory', 'conventions'], inNpmTest: /./ },
   { name: 'simulation', projects: ['simulation'], inNpmTest: /(?<!\.scenario)\.spec\.ts$/ },
   { name: 'adapters', projects: ['adapters'], inNpmTest: /^(libs\/adapters|apps\/region\/grpc)\// },
   {

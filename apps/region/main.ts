@@ -2,6 +2,7 @@ import { createRequire, enableCompileCache, flushCompileCache } from 'node:modul
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
+import { heapOptions, memoryBounds } from './config/process-memory.js';
 import { readSettings } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
 import { exitWhenWritten } from './exit-when-written.js';
@@ -29,6 +30,8 @@ function exitWith(message: string): Promise<never> {
 
 async function run(): Promise<void> {
   const settings = await readSettings(process.env);
+  const nodeOptions = heapOptions(settings, memoryBounds());
+  if (nodeOptions.length > 0) replaceProcess(nodeOptions);
   const log = createJsonLog({
     level: settings.logLevel,
     common: { region: settings.region, pid: process.pid },
@@ -61,11 +64,13 @@ async function startAgain(region: RunningRegion, log: Log): Promise<void> {
   log('warn', 'the region uses another database: the process starts again');
   const stopping = region.stop().catch((error: unknown) => log('warn', 'stopping has failed', { error }));
   await Promise.race([stopping, pause(restartMillisMax)]);
-  process.execve?.(
-    process.execPath,
-    [process.execPath, ...process.execArgv, ...process.argv.slice(1)],
-    process.env,
-  );
+  replaceProcess([]);
+}
+
+/** Runs this program again, with the same process id and with further options of Node. */
+function replaceProcess(nodeOptions: readonly string[]): void {
+  const { execPath, execArgv, argv, env } = process;
+  process.execve?.(execPath, [execPath, ...execArgv, ...nodeOptions, ...argv.slice(1)], env);
 }
 
 /** Reads the settings again on SIGHUP. If they are invalid, or the database does not respond, the old secrets stay valid. */

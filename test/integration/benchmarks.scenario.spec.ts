@@ -20,7 +20,7 @@ interface BenchReport {
 const groups = [
   ['write', 'read', 'requests', 'apply', 'text'],
   ['conflicts', 'latency', 'capacity', 'lag', 'growth'],
-  ['distance', 'stall', 'catch-up', 'overload'],
+  ['distance', 'stall', 'catch-up', 'overload', 'soak'],
 ];
 const countsLostWrites = ['latency', 'lag', 'distance', 'stall', 'catch-up'];
 const minute = 60_000;
@@ -56,6 +56,24 @@ async function reportOf(names: readonly string[]): Promise<BenchReport> {
   return JSON.parse(await readFile(file, 'utf8')) as BenchReport;
 }
 
+interface SoakFigures {
+  readonly plan: { readonly changes: number };
+  readonly changesBetween: number;
+  readonly totals: readonly number[];
+  readonly regions: readonly { readonly firstHeapBytes: number; readonly lastHeapBytes: number }[];
+}
+
+/** Less than an event or a decoded entity takes. The short run also compiles code, which adds about a third of this. */
+const keptBytesPerChangeMax = 600;
+
+function expectNoLeak({ plan, changesBetween, totals, regions }: SoakFigures): void {
+  expect(totals).toEqual(regions.map(() => plan.changes));
+  for (const { firstHeapBytes, lastHeapBytes } of regions)
+    expect((lastHeapBytes - firstHeapBytes) / changesBetween, 'bytes kept per change').toBeLessThan(
+      keptBytesPerChangeMax,
+    );
+}
+
 describe('the benchmarks', () => {
   it.concurrent.each(groups.map((names) => [names]))(
     '%j run on real servers, and report their results and the machine',
@@ -73,6 +91,7 @@ describe('the benchmarks', () => {
           lost.map(({ measured }) => measured),
           name,
         ).toEqual(countsLostWrites.includes(name) ? ['0'] : []);
+        if (name === 'soak') expectNoLeak(figures as unknown as SoakFigures);
       }
     },
     10 * minute,

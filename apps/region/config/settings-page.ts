@@ -1,3 +1,4 @@
+import { heapBytesDefault, heapBytesMin, limitsFor } from '@atoll/engine/ports/limits.js';
 import { settingDefinitions, type SettingName } from './settings.js';
 
 const intro = `# Settings
@@ -7,7 +8,35 @@ has priority. All settings are checked before anything starts. An error message 
 shows secrets. The entity types are declared in the module that \`ATOLL_CONFIG\` names.
 `;
 
-const after = `## Roles
+const mebibyte = 1024 * 1024;
+const inMebibytes = (bytes: number): string => `${Math.round(bytes / mebibyte)} MiB`;
+
+function memoryRow(heapBytes: number): string {
+  const { cacheBytesMax, requestsMax, requestBytesMax, commandBytesMax } = limitsFor({
+    heapBytes,
+    shards: 1,
+  });
+  const cells = [2 * heapBytes, heapBytes, cacheBytesMax, requestBytesMax, commandBytesMax].map(inMebibytes);
+  return `| ${[...cells, requestsMax].join(' | ')} |`;
+}
+
+const after = `## Memory
+
+Give the container a memory limit, and set nothing else. Outside a container, set \`ATOLL_MEMORY_MEBIBYTES\`. A process needs at least
+${inMebibytes(2 * heapBytesMin)}, and never takes more than its container has.
+
+Half of the memory is the heap. If Node allows less, for example with \`--max-old-space-size\`, that is the heap. Caches, queues and
+buffers divide it, and leave room for the program and for garbage. A full cache drops entries. A full queue pauses replication, or refuses
+requests with \`overloaded\`.
+
+| memory | heap | cache of entities | bodies of requests | commands in progress | requests in progress |
+| --- | --- | --- | --- | --- | --- |
+${[heapBytesDefault / 4, heapBytesDefault / 2, heapBytesDefault, heapBytesDefault * 4].map(memoryRow).join('\n')}
+
+One client may use all of the last three while no other needs the process. Busy clients get equal shares; tokens with the same name count as
+one client. Operators have a reserve of their own. [ADR 0030](../adr/0030-memory.md) has the reasons.
+
+## Roles
 
 | role | operations |
 | --- | --- |

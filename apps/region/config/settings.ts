@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { callerLengthMax } from '@atoll/core/events/event.js';
 import { shardsDefault, shardsMax } from '@atoll/core/events/sharding.js';
-import { limitsDefault } from '@atoll/engine/ports/limits.js';
+import { heapBytesMin } from '@atoll/engine/ports/limits.js';
 import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js';
 import { readPublicKey, readSigningKey } from '@atoll/adapters/system/record-auth.js';
 import { saslMechanisms, type ClusterSecurity } from '@atoll/adapters/kafka/cluster.js';
@@ -35,9 +35,10 @@ const mebibyte = 1024 * 1024;
 /** 128 bits: 22 characters of base64, or 16 bytes. */
 const tokenLengthMin = 22;
 const keyBytesMin = 16;
-/** Two batches of the maximum size. */
-const requestMebibytesMin = 16;
-const requestMebibytesLimit = 4_096;
+/** Half of the memory of a process is its heap. The rest is for Node itself, young objects and buffers. */
+export const memoryPerHeapByte = 2;
+const memoryMebibytesMin = (heapBytesMin * memoryPerHeapByte) / mebibyte;
+const memoryMebibytesMax = 1024 * 1024;
 /** Clients that retry after a long outage need their records. More than a year only fills tables. */
 const retentionHoursMin = 24;
 const retentionHoursMax = 24 * 366;
@@ -366,28 +367,12 @@ export const settingDefinitions = {
     description:
       'Retention period of mutation ids. A retry within it returns the result of the first attempt',
   },
-  requestsMax: {
-    env: 'ATOLL_REQUESTS_MAX',
-    example: String(limitsDefault.requestsMax),
-    schema: wholeNumber(1, 1_000_000).default(limitsDefault.requestsMax),
+  memoryMebibytes: {
+    env: 'ATOLL_MEMORY_MEBIBYTES',
+    example: '2048',
+    schema: wholeNumber(memoryMebibytesMin, memoryMebibytesMax).optional(),
     description:
-      'Requests that one client may have in progress while no other needs the process, over HTTP and gRPC, including feeds. Busy clients get equal shares; tokens with the same name count as one client. Further requests fail with `overloaded`. Operators have a reserve of their own',
-  },
-  requestMebibytesMax: {
-    env: 'ATOLL_REQUEST_MEBIBYTES_MAX',
-    example: String(limitsDefault.requestBytesMax / mebibyte),
-    schema: wholeNumber(requestMebibytesMin, requestMebibytesLimit).default(
-      limitsDefault.requestBytesMax / mebibyte,
-    ),
-    description:
-      'Size of the received bodies of these requests, in MiB, shared in the same way. Processing needs several times as much memory. Further requests fail with `overloaded`',
-  },
-  commandQueueMax: {
-    env: 'ATOLL_COMMAND_QUEUE_MAX',
-    example: String(limitsDefault.commandQueueMax),
-    schema: wholeNumber(1, 1_000_000).default(limitsDefault.commandQueueMax),
-    description:
-      'Commands of one client in the queues of this process while no other client writes; busy clients get equal shares. Further commands fail with `overloaded`. During congestion, the limit is the number of commands that the process executes in one second',
+      'Memory of this process, in MiB. The limits of all caches, queues and buffers [follow from it](#memory). Default: the limit of its container, or else 2048',
   },
   strongMembers: {
     env: 'ATOLL_STRONG_MEMBERS',

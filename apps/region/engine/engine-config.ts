@@ -1,7 +1,8 @@
 import { firstMembership, type Memberships } from '@atoll/core/consensus/membership.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { limitsDefault, timingDefault, type Limits } from '@atoll/engine/ports/limits.js';
+import { timingDefault } from '@atoll/engine/ports/limits.js';
 import type { RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
+import { limitsOf } from '../config/process-memory.js';
 import type { Settings } from '../config/settings.js';
 
 const hourMillis = 3_600_000;
@@ -24,17 +25,6 @@ export function engineConfigOf(
     limits: limitsOf(settings),
     timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis },
   };
-}
-
-function limitsOf({ kafkaRecords, requestsMax, requestMebibytesMax, commandQueueMax }: Settings): Limits {
-  const requestBytesMax = requestMebibytesMax * 1024 * 1024;
-  const limits: Limits = {
-    ...limitsDefault,
-    requestsMax,
-    requestBytesMax,
-    commandQueueMax,
-  };
-  return kafkaRecords === 'events' ? { ...limits, recordEventsMax: 1 } : limits;
 }
 
 /** The first members of strong shards. All regions need the same setting. */

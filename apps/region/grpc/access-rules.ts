@@ -4,19 +4,35 @@ import { type CallHeaders, type ServiceRules } from '@atoll/adapters/grpc/call-g
 import { messageBytesMax } from '@atoll/api/limits.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { Admission, RequestClass } from '@atoll/engine/writes/admission.js';
+import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
+import type { Admission, AdmittedRequest, RequestClass } from '@atoll/engine/writes/admission.js';
 import { addressOfPeer, type AuthenticationFailures } from '../operations/authentication-failures.js';
 import type { BearerTokens, Caller } from '../operations/bearer-tokens.js';
 import { grpcStatusOf } from './error-status.js';
 import { methodRoles, type ClientRole } from './methods.js';
 
 const callers = new WeakMap<Metadata, Caller>();
+const tickets = new WeakMap<Metadata, AdmittedRequest>();
 
 /** The caller with these metadata. `clientRules` have checked its token and its role. */
 export function callerOf(metadata: Metadata): Caller {
   const caller = callers.get(metadata);
   assert(caller !== undefined, 'the gRPC server has a call guard');
   return caller;
+}
+
+/**
+ * Counts the memory of a call's message, and of the body that was parsed from its JSON texts. grpc-js also keeps the bytes.
+ *
+ * @returns the body
+ * @throws OperatingError overloaded
+ */
+export function admitBody<Body>(
+  { metadata, request }: { readonly metadata: Metadata; readonly request: unknown },
+  body: Body,
+): Body {
+  tickets.get(metadata)?.addDecoded(memoryOf(request) + memoryOf(body));
+  return body;
 }
 
 const requestClasses: Readonly<Record<ClientRole, RequestClass>> = {
@@ -51,7 +67,9 @@ export function clientRules({ region, tokens, failures, admission }: ClientRules
       if (role === undefined) throw new OperatingError('permission_denied', `No role may call ${path}.`);
       tokens.authorize(caller, role);
       callers.set(metadata, caller);
-      return { ticket: admission.admitRequest(requestClasses[role], caller.name), messageBytesMax };
+      const ticket = admission.admitRequest(requestClasses[role], caller.name);
+      tickets.set(metadata, ticket);
+      return { ticket, messageBytesMax };
     },
     statusOf: (error) => grpcStatusOf(error, region, randomUUID()),
   };

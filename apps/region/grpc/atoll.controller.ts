@@ -18,6 +18,7 @@ import type { RequestContext } from '../operations/request-context.js';
 import type { Result } from '../operations/result.js';
 import { validate } from '../operations/validation.js';
 import { REGION_API } from '../injection-tokens.js';
+import { admitBody } from './access-rules.js';
 import { GrpcCallHandler, type GrpcCall } from './call-handler.js';
 import { FeedWriter } from './feed-writer.js';
 import {
@@ -131,7 +132,7 @@ export class AtollGrpcController {
   @GrpcMethod('Atoll')
   changeEntity({ operations, observed, note, ...entity }: ChangeMessage, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
-      const body = { operations: readOperations(operations, '/operations'), observed, note };
+      const body = admitBody(call, { operations: readOperations(operations, '/operations'), observed, note });
       return this.api.change(context, entityOf(entity), validate(requests.changeRequest, body));
     });
   }
@@ -143,7 +144,7 @@ export class AtollGrpcController {
     call: GrpcCall,
   ) {
     return this.calls.unary(metadata, call, async (context) => {
-      const fields = validate(requests.patchRequest, readJsonField(fieldsJson, ''));
+      const fields = validate(requests.patchRequest, admitBody(call, readJsonField(fieldsJson, '')));
       return this.api.patch(context, entityOf(entity), fields);
     });
   }
@@ -173,7 +174,7 @@ export class AtollGrpcController {
   batch({ changes }: { readonly changes: readonly ChangeMessage[] }, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
       checkSize(changes, batchBodyBytesMax, 'A batch');
-      const body = validate(requests.batchRequest, { changes: readChanges(changes) });
+      const body = validate(requests.batchRequest, { changes: admitBody(call, readChanges(changes)) });
       return this.api.batch(context, body.changes);
     });
   }
@@ -186,7 +187,10 @@ export class AtollGrpcController {
   ) {
     return this.calls.unary(metadata, call, async (context) => {
       checkSize(changes, bodyBytesMax, 'An atomic change');
-      const body = validate(requests.transactionRequest, { changes: readChanges(changes), note });
+      const body = validate(requests.transactionRequest, {
+        changes: admitBody(call, readChanges(changes)),
+        note,
+      });
       return this.api.transact(context, body);
     });
   }
@@ -219,7 +223,7 @@ export class AtollGrpcController {
     call: GrpcCall,
   ) {
     return this.calls.unary(metadata, call, async (context) => {
-      const body = { operations: readOperations(operations, '/operations'), observed, note };
+      const body = admitBody(call, { operations: readOperations(operations, '/operations'), observed, note });
       return this.api.resolve(
         context,
         validate(requests.conflictId, id, '/path/conflictId'),

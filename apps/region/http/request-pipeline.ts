@@ -1,6 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { FastifyInstance, FastifyRequest, HookHandlerDoneFunction } from 'fastify';
 import { OperatingError } from '@atoll/core/errors.js';
+import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
 import type { Admission, RequestClass } from '@atoll/engine/writes/admission.js';
 import type { AuthenticationFailures } from '../operations/authentication-failures.js';
 import type { BearerTokens } from '../operations/bearer-tokens.js';
@@ -49,11 +50,13 @@ export function installRequestPipeline(
     }),
   );
 
-  // 5. Read and parse the body. Admission control counts its bytes when they arrive.
+  // 5. Read and parse the body. Admission control counts its bytes when they arrive, and then the parsed body.
   fastify.removeAllContentTypeParsers();
   fastify.addContentTypeParser('application/json', async (request: ApiRequest, payload: IncomingMessage) => {
     const body = await receiveBody(request, payload);
-    return body.length === 0 ? undefined : parseJsonBody(body);
+    const json = body.length === 0 ? undefined : parseJsonBody(body);
+    request.ticket?.addDecoded(memoryOf(json) - body.length);
+    return json;
   });
   fastify.addHook('preHandler', (request: ApiRequest, reply, done) =>
     attempt(done, () => {

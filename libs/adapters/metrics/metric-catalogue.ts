@@ -48,7 +48,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['from'],
   },
   records_refused_total: {
-    help: 'Kafka records and fetched events that were rejected before they were stored: malformed, forged, or not from a member',
+    help: 'Kafka records and fetched events that were rejected before they were stored: malformed, forged, not from a member, or of a stream with too many unapplied events',
     labels: ['reason'],
   },
   reorder_buffered_total: {
@@ -156,21 +156,21 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   requests_in_flight: { help: 'Client requests in progress, over HTTP and gRPC', labels: [] },
-  request_bytes_in_flight: { help: 'Bytes received of their bodies', labels: [] },
+  request_bytes_in_flight: { help: 'Memory of their bodies', labels: [] },
   commands_in_flight: {
     help: 'Commands in progress, including those that wait for acks or other regions',
     labels: [],
   },
   command_queue: { help: 'Commands that wait for a batch', labels: [] },
-  apply_queue_bytes: { help: 'Bytes of received events that wait for a batch', labels: [] },
-  reorder_buffer_bytes: { help: 'Bytes of events that arrived before their predecessors', labels: [] },
+  apply_queue_bytes: { help: 'Memory of received events that wait for a batch', labels: [] },
+  reorder_buffer_bytes: { help: 'Memory of events that arrived before their predecessors', labels: [] },
   publish_backlog: { help: 'Events that a Kafka cluster has not acknowledged yet', labels: ['to'] },
   owned_shards: { help: 'Shards owned by this process', labels: [] },
   strong_shards: {
     help: 'Shards of this process by the region that leads them for strong types. `none`: this region is in contact with no leader, so strong reads and writes fail here',
     labels: ['leader'],
   },
-  cache_bytes: { help: 'Bytes of entity states in memory', labels: [] },
+  cache_bytes: { help: 'Memory of cached entities, with their events that are not stable', labels: [] },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
   writes_failing: {
     help: '1 while the database stores nothing of what this process commits, or has lost events. The process is not ready then',

@@ -56,14 +56,11 @@ const malformed = Symbol('malformed');
 const plain = { configurable: true, enumerable: true, writable: true };
 type Read = unknown;
 
-/** Characters that need decoding, or are not allowed, in a JSON string. */
-const notItself = /[\u0000-\u001f\\]/;
-
 const nine = 0x39;
 const scalar = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
 
 /**
- * A recursive descent parser. It leaves escaped strings and literals to `JSON.parse`, which handles them
+ * A recursive descent parser. It leaves strings and literals to `JSON.parse`, which handles them
  * correctly.
  */
 class Reader {
@@ -121,9 +118,10 @@ class Reader {
   private string(): Read {
     const end = closingQuote(this.text, this.at);
     if (end === this.text.length) return malformed;
-    const inside = this.text.slice(this.at + 1, end);
+    const literal = this.text.slice(this.at, end + 1);
     this.at = end + 1;
-    return notItself.test(inside) ? parsed(`"${inside}"`) : inside;
+    // Also without escapes: V8 keeps the whole text in memory for a slice of it.
+    return parsed(literal);
   }
 
   private scalar(): Read {

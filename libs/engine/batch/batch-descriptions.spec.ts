@@ -3,7 +3,7 @@ import { lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { bytesOf } from '../shard/entity-cache.js';
+import { memoryOfEvents } from '../runtime/memory-size.js';
 
 const fallback = 'x'.repeat(2_000);
 const seat: EntityType = {
@@ -67,5 +67,5 @@ it('describes a field once in a group, and not in one that is refused', async ()
 it('counts a description for the memory that the cache keeps of an event', async () => {
   const { write, storedInEu } = await started();
   await write(1);
-  expect(bytesOf(await storedInEu())).toBeGreaterThan(fallback.length);
+  expect(memoryOfEvents(await storedInEu())).toBeGreaterThan(fallback.length);
 });

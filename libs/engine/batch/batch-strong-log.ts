@@ -34,7 +34,12 @@ import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { Cursor, ShardState } from '../shard/shard-state.js';
 import type { MutationRow, DiscardedRow } from '../ports/event-log.js';
 import { pendingRow } from '../ports/pending-rows.js';
-import { toUndecided, type StrongShard, type UndecidedEvent } from '../shard/strong-shard.js';
+import {
+  memoryOfUndecided,
+  toUndecided,
+  type StrongShard,
+  type UndecidedEvent,
+} from '../shard/strong-shard.js';
 
 /** The parts of the batch that its strong log uses. */
 export interface BatchStrongLogContext {
@@ -46,8 +51,6 @@ export interface BatchStrongLogContext {
   readonly append: (event: UnstampedEvent) => Event;
   /** @throws Missing */
   readonly storedEvent: (dot: Dot) => Event;
-  /** Stored bytes of an event of this batch. */
-  readonly bytesOf: (dot: Dot) => number;
   readonly undecidedBytesMax: number;
   /** Applies all events of a group, or none. @throws Missing */
   readonly applyTogether: (group: readonly Event[]) => void;
@@ -171,7 +174,7 @@ export class BatchStrongLog {
   /** Keeps a stored event unapplied, and so invisible, until it is decided. */
   addUndecided(event: Event): void {
     const { dot } = event;
-    const bytes = this.context.bytesOf(dot);
+    const bytes = memoryOfUndecided(event);
     this.addedBytes += bytes;
     this.added.set(dotKey(dot), { ...toUndecided(event), event, bytes });
     this.context.unapplied.add(pendingRow(event, { kind: 'undecided' }));

@@ -88,7 +88,6 @@ export class ShardBatch {
       mutations: this.mutations,
       undecidedBytesMax: context.limits.undecidedBytesMax,
       storedEvent,
-      bytesOf: (dot) => this.events.find(({ event }) => sameDot(event.dot, dot))?.bytes.length ?? 0,
       applyTogether: (events) => this.applyDecided(events),
     });
     this.moves = new BatchTypeMoves(committed, { ...shared, strong: this.strong });

@@ -44,7 +44,8 @@ import {
   type HistoryRequest,
   type PreparedConflicts,
 } from './conflict-changes.js';
-import { bytesOf, ReusableIndex, withoutStable, type CachedEntity } from '../shard/entity-cache.js';
+import { memoryOfEvent, memoryOfEvents } from '../runtime/memory-size.js';
+import { ReusableIndex, withoutStable, type CachedEntity } from '../shard/entity-cache.js';
 
 const nothingChanged: ConflictChanges = { found: [], withdrawn: [], resolved: [] };
 
@@ -97,7 +98,7 @@ export class WorkingEntity {
     const loaded = context.data.tail(this.key, cached?.tailAbove ?? this.state.seen);
     this.tailAbove = loaded?.above ?? cached?.tailAbove ?? emptyVector;
     this.cachedEvents = loaded?.events ?? cached?.tail ?? [];
-    this.cachedBytes = loaded ? bytesOf(loaded.events) : (cached?.tailBytes ?? 0);
+    this.cachedBytes = loaded ? memoryOfEvents(loaded.events) : (cached?.tailBytes ?? 0);
     this.previousIndex = loaded ? undefined : cached?.index;
     this.prepared = this.isOutdated ? undefined : context.data.preparedConflicts(this.key);
     if (this.isOutdated) {
@@ -417,13 +418,13 @@ export class WorkingEntity {
       { state, tail: applied, tailAbove: this.tailAbove },
       context.stable,
     );
-    let tailBytes = tail === applied ? this.cachedBytes + bytesOf(newEvents) : bytesOf(tail);
+    let tailBytes = tail === applied ? this.cachedBytes + memoryOfEvents(newEvents) : memoryOfEvents(tail);
     if (tail.length <= tailEventsMax && tailBytes <= tailBytesMax) return { tail, tailAbove, tailBytes };
     let dropped = 0;
     for (const event of tail) {
       if (tail.length - dropped <= tailEventsMax / 2 && tailBytes <= tailBytesMax / 2) break;
       tailAbove = withDot(tailAbove, event.dot);
-      tailBytes -= bytesOf([event]);
+      tailBytes -= memoryOfEvent(event);
       dropped += 1;
     }
     tail = tail.slice(dropped);

@@ -26,6 +26,7 @@ import { eventsOf, type Work } from './work-items.js';
 import { isRemovalComplete } from '../shard/escrow-fields.js';
 import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
+import { memoryOfEvent } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface BatchLoaderParts {
@@ -83,8 +84,6 @@ const mutationRecordsMax = 512;
 
 /** Events per entity and actor that are read before a decision asks for them. */
 const eventsAheadMax = 64;
-/** No more events are read ahead for a shard of a batch when they have this size. */
-const bytesAheadMax = 32 * 2 ** 20;
 
 /** Reads what a batch needs from the log: one round trip before the decision, and more only for concurrent events. */
 export class BatchLoader {
@@ -223,7 +222,7 @@ export class BatchLoader {
    * @throws LogUnavailable
    */
   async loadAhead({ items, queues }: ShardWork, { data, stable }: BatchContext, type: string): Promise<void> {
-    const { log, telemetry, types } = this.context;
+    const { limits, log, telemetry, types } = this.context;
     const isOfType = ({ entity }: { readonly entity: EntityRef }): boolean => entity.type === type;
     for (const { key, entity } of items.flatMap(subjectsOf).filter(isOfType)) {
       const cached = data.entity(key);
@@ -231,7 +230,7 @@ export class BatchLoader {
         data.addConflicts(key, { above: stable, conflicts: await log.trackedConflicts(entity, stable) });
     }
     const received = items.flatMap((item) => this.receivedBy(queues.state, item)).filter(isOfType);
-    let bytesLeft = bytesAheadMax;
+    let bytesLeft = limits.historyBytesMax / 2 / log.identity.shards;
     for (const [key, events] of Map.groupBy(received, ({ entity }) => entityKey(entity))) {
       if (bytesLeft <= 0) return;
       const cached = data.entity(key);
@@ -242,7 +241,7 @@ export class BatchLoader {
       const above = cached.state.events < eventsAheadMax ? emptyVector : known;
       const stored = await log.entityEvents(cached.entity, cached.shard, above, eventsAheadMax);
       telemetry.count('rebuild_events_read_total', { type }, stored.length);
-      for (const { bytes } of stored) bytesLeft -= bytes.length;
+      for (const { event } of stored) bytesLeft -= memoryOfEvent(event);
       const applied = appliedOf(
         stored.map(({ event }) => event),
         cached.state.seen,

@@ -140,7 +140,8 @@ export function lacksProof(work: Work | undefined): boolean {
 
 /** First in, first out, without moving what is left at every step. */
 export class Fifo<T> {
-  private items: T[] = [];
+  /** Those before `head` are cleared, so that they can be collected. */
+  private items: (T | undefined)[] = [];
   private head = 0;
 
   push(item: T): void {
@@ -150,6 +151,7 @@ export class Fifo<T> {
   shift(): T | undefined {
     const item = this.items[this.head];
     if (item === undefined) return undefined;
+    this.items[this.head] = undefined;
     this.head += 1;
     if (this.head > 1024 && this.head * 2 > this.items.length) {
       this.items = this.items.slice(this.head);
@@ -169,7 +171,7 @@ export class Fifo<T> {
   }
 
   drain(): readonly T[] {
-    const all = this.items.slice(this.head);
+    const all = this.items.slice(this.head) as T[];
     this.items = [];
     this.head = 0;
     return all;

@@ -148,10 +148,10 @@ describe('limits', () => {
   });
 
   it('buffers early events up to the limit', () => {
-    const early = new ReorderBuffer(100);
-    expect(early.hold(0, stored(2, 60))).toBe(true);
-    expect(early.hold(0, stored(3, 60))).toBe(false);
-    expect(early.hold(0, stored(2, 60))).toBe(true);
+    const early = new ReorderBuffer(100_000);
+    expect(early.hold(0, stored(2, 60_000))).toBe(true);
+    expect(early.hold(0, stored(3, 60_000))).toBe(false);
+    expect(early.hold(0, stored(2, 60_000))).toBe(true);
     expect(early.take(0, 'us~1', 2)?.event.dot.seq).toBe(2);
     expect(early.bytes).toBe(0);
   });

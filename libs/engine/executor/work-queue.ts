@@ -8,7 +8,7 @@ import type { Clock } from '../ports/clock.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
 import {
-  eventBytes,
+  eventsOf,
   Fifo,
   CommandWork,
   type CommandWaiter,
@@ -20,6 +20,7 @@ import {
 } from './work-items.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { takeBatch, type ShardQueues, type ShardWork } from './take-batch.js';
+import { StoredEventMemory } from '../runtime/memory-size.js';
 import { Signal } from '../runtime/signal.js';
 
 /** One loop of the executor that decides and commits batches. */
@@ -60,7 +61,7 @@ export class WorkQueue {
   private queuedItems = 0;
   private readonly queuedCommands = new ClientUsage();
   private readonly queuedCommandBytes = new ClientUsage();
-  private queuedEventBytes = 0;
+  private readonly queuedEvents = new StoredEventMemory();
   private waitingForRoom: (() => void)[] = [];
   /**
    * Every shard that this process has ever owned keeps its worker: if it is lost and acquired again, a batch with it may
@@ -186,14 +187,16 @@ export class WorkQueue {
     let commands = queuedCommands.total + 1;
     const congestedMax = this.congestion.lengthMax(this.clock.monotonicMillis());
     if (!isWithinShare(own + ahead, commands + ahead, congestedMax)) return false;
-    let commandBytes = queuedCommandBytes.total + bytes;
+    // A command that is larger than the limit fits into an empty queue.
+    const added = Math.min(bytes, commandQueueBytesMax);
+    let commandBytes = queuedCommandBytes.total + added;
     for (const batch of this.inProgress.values()) {
       commands += batch.commands;
       commandBytes += batch.commandBytes;
     }
     return (
       isWithinShare(own, commands, commandQueueMax) &&
-      isWithinShare(queuedCommandBytes.of(client) + bytes, commandBytes, commandQueueBytesMax)
+      isWithinShare(queuedCommandBytes.of(client) + added, commandBytes, commandQueueBytesMax)
     );
   }
 
@@ -204,7 +207,7 @@ export class WorkQueue {
     if (!queues) return;
     const work: EventWork = { kind: 'event', stored, ...(rest && { rest }) };
     queues.events.push(work);
-    this.queuedEventBytes += eventBytes(work);
+    for (const one of eventsOf(work)) this.queuedEvents.add(one);
     this.itemQueued(worker);
   }
 
@@ -239,13 +242,17 @@ export class WorkQueue {
 
   /** Resolves when the received events are below their limit. */
   async untilRoom(): Promise<void> {
-    while (this.queuedEventBytes > this.limits.applyQueueBytesMax && this.isReceiving && !this.closed) {
+    while (this.queuedEvents.bytes > this.limits.applyQueueBytesMax && this.isReceiving && !this.closed) {
       await new Promise<void>((resolve) => this.waitingForRoom.push(resolve));
     }
   }
 
-  get depths(): { readonly commands: number; readonly eventBytes: number } {
-    return { commands: this.queuedCommands.total, eventBytes: this.queuedEventBytes };
+  get depths(): { readonly commands: number; readonly commandBytes: number; readonly eventBytes: number } {
+    return {
+      commands: this.queuedCommands.total,
+      commandBytes: this.queuedCommandBytes.total,
+      eventBytes: this.queuedEvents.bytes,
+    };
   }
 
   /**
@@ -367,8 +374,8 @@ export class WorkQueue {
     if (work.kind === 'command') {
       this.countCommand(work.command, -1);
     } else {
-      this.queuedEventBytes -= eventBytes(work);
-      if (this.queuedEventBytes <= this.limits.applyQueueBytesMax) this.notifyRoom();
+      for (const one of eventsOf(work)) this.queuedEvents.remove(one);
+      if (this.queuedEvents.bytes <= this.limits.applyQueueBytesMax) this.notifyRoom();
     }
   }
 
@@ -387,7 +394,7 @@ export class WorkQueue {
         batch.commandBytes -= item.command.bytes;
       } else if (item.kind === 'event') {
         events.push(item);
-        this.queuedEventBytes += eventBytes(item);
+        for (const one of eventsOf(item)) this.queuedEvents.add(one);
       } else queues.replays.push(item);
     }
     queues.commands.unshift(commands);

@@ -14,6 +14,7 @@ import type { Reader } from '../reads/reader.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { Sessions } from '../reads/sessions.js';
 import { isStorageError } from '../runtime/errors.js';
+import { mapEntryBytes, memoryOf } from '../runtime/memory-size.js';
 import type { CommittedValue } from '../shard/committed-entities.js';
 import { toUndecided, type UndecidedEvent } from '../shard/strong-shard.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
@@ -29,7 +30,6 @@ export interface ChangeFeedParts {
 
 /** Events read at once from one stream. */
 const stepEventsMax = 200;
-const stepBytesMax = 2 * 1024 * 1024;
 const unappliedRowsMax = 10_000;
 /** Discarded events read per command. Each leader may have discarded all events of a group. */
 const discardedRowsMax = 10_000;
@@ -38,7 +38,7 @@ const discardedRowsMax = 10_000;
  * The parts of an event that are needed to deliver it later. Many events may be unapplied for a long time, so
  * nothing else is kept.
  */
-type PendingChange = Pick<Event, 'dependencies' | 'resolves' | 'time'> &
+export type PendingChange = Pick<Event, 'dependencies' | 'resolves' | 'time'> &
   Pick<UndecidedEvent, 'dot' | 'entity' | 'epoch' | 'last'> & {
     readonly mutationId: string;
     readonly changedFields: readonly string[];
@@ -56,13 +56,15 @@ export interface FeedFilter {
  *
  * A causal change is delivered after its dependencies, in whatever shard they are. Unapplied events are
  * skipped and delivered when they have been applied, or dropped when they are discarded. The position in a notice lies below all skipped events,
- * so that a feed which resumes from it, in any region, may repeat changes but never loses one.
+ * so that a feed which resumes from it, in any region, may repeat changes but never loses one. When all feeds together
+ * have skipped too many events (INV-15), a stream waits at its next unapplied event.
  */
 export class ChangeFeed {
   /** Per shard and actor, the last event that was delivered or skipped. */
   private readonly delivered = new Map<number, Map<Actor, number>>();
   /** The skipped events, by shard, actor and sequence number. Those of an actor are in order. */
   private readonly skipped = new Map<number, Map<Actor, Map<number, PendingChange>>>();
+  private skippedBytes = 0;
   private stopped = false;
   private readonly start = Promise.withResolvers<string>();
 
@@ -99,6 +101,7 @@ export class ChangeFeed {
       throw error;
     } finally {
       removeFeed();
+      this.parts.followed.skippedBytes -= this.skippedBytes;
     }
   }
 
@@ -143,6 +146,7 @@ export class ChangeFeed {
         if (this.stopped) return true;
         const isApplied = !unapplied.has(dotKey(event.dot));
         if (isApplied && !(await this.areDependenciesDelivered(event, view))) break;
+        if (!isApplied && this.parts.followed.skippedBytes >= this.context.limits.feedSkippedBytesMax) break;
         const change = pendingChange(event);
         const after = isApplied ? await this.valueAfter(shard, change) : undefined;
         if (!isApplied) this.skip(shard, change);
@@ -157,9 +161,8 @@ export class ChangeFeed {
   private async eventsOf(shard: number, actor: Actor, range: SeqRange): Promise<readonly StoredEvent[]> {
     const kept = this.parts.followed.range(shard, actor, range);
     const { from, to } = range;
-    return (
-      kept ?? this.context.log.range({ shard, actor, from, limit: to - from + 1, bytesMax: stepBytesMax })
-    );
+    const bytesMax = this.parts.followed.stepBytesMax;
+    return kept ?? this.context.log.range({ shard, actor, from, limit: to - from + 1, bytesMax });
   }
 
   private async deliverApplied(shard: number, view: UnappliedView): Promise<boolean> {
@@ -170,6 +173,7 @@ export class ChangeFeed {
         if (unapplied.has(dotKey(event.dot)) || !(await this.areDependenciesDelivered(event, view))) continue;
         const after = await this.valueAfter(shard, event);
         this.removeSkipped(shard, event.dot);
+        this.countSkipped(event, -1);
         if (after) await this.notify(shard, event, after);
         hasDelivered = true;
       }
@@ -264,6 +268,13 @@ export class ChangeFeed {
     const { actor, seq } = event.dot;
     const ofShard = getOrPut(this.skipped, shard, () => new Map<Actor, Map<number, PendingChange>>());
     getOrPut(ofShard, actor, () => new Map<number, PendingChange>()).set(seq, event);
+    this.countSkipped(event, 1);
+  }
+
+  private countSkipped(event: PendingChange, change: 1 | -1): void {
+    const bytes = change * memoryOfSkipped(event);
+    this.skippedBytes += bytes;
+    this.parts.followed.skippedBytes += bytes;
   }
 
   private removeSkipped(shard: number, { actor, seq }: Dot): void {
@@ -308,7 +319,11 @@ class UnappliedView {
   }
 }
 
-function pendingChange(event: Event): PendingChange {
+export function memoryOfSkipped(change: PendingChange): number {
+  return mapEntryBytes + memoryOf(change);
+}
+
+export function pendingChange(event: Event): PendingChange {
   const { time, changes, dependencies, resolves, mutation } = event;
   const changedFields = [...new Set(changes.map(({ field }) => field))].sort();
   const kept = { ...toUndecided(event), time, changedFields, mutationId: mutation.id };

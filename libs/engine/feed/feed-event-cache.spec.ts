@@ -1,15 +1,19 @@
 import { describe, expect, test } from 'vitest';
 import type { StoredEvent } from '@atoll/core/events/event.js';
+import { eventOf } from '@atoll/test/properties/make-event.js';
 import { FeedEventCache } from './feed-event-cache.js';
 
-const event = (actor: string, seq: number, bytes = 10): StoredEvent =>
-  ({ event: { dot: { actor, seq } }, bytes: new Uint8Array(bytes), hash: '' }) as unknown as StoredEvent;
+const event = (actor: string, seq: number, bytes = 10): StoredEvent => ({
+  event: { ...eventOf('us:1'), dot: { actor, seq } },
+  bytes: new Uint8Array(bytes),
+  hash: '',
+});
 const seqsOf = (events: readonly StoredEvent[] | undefined): readonly number[] | undefined =>
   events?.map(({ event: { dot } }) => dot.seq);
 
 describe('FeedEventCache', () => {
   test('keeps events per shard and actor while there is a feed', () => {
-    const cache = new FeedEventCache(1_000);
+    const cache = new FeedEventCache(100_000);
     cache.committed(0, [event('eu~1', 1)]);
     expect(cache.range(0, 'eu~1', { from: 1, to: 1 })).toBeUndefined();
 
@@ -24,7 +28,7 @@ describe('FeedEventCache', () => {
   });
 
   test('returns nothing for events that are older, of a lost shard, or beyond the limit', () => {
-    const cache = new FeedEventCache(100);
+    const cache = new FeedEventCache(10_000);
     cache.addFeed(() => 0);
     cache.committed(0, [event('eu~1', 5)]);
     expect(cache.range(0, 'eu~1', { from: 4, to: 5 })).toBeUndefined();
@@ -57,7 +61,7 @@ describe('FeedEventCache', () => {
   });
 
   test('drops older events if a new one does not follow them', () => {
-    const cache = new FeedEventCache(1_000);
+    const cache = new FeedEventCache(100_000);
     cache.addFeed(() => 0);
     cache.committed(0, [event('eu~1', 1), event('eu~1', 2)]);
     cache.committed(0, [event('eu~1', 9)]);

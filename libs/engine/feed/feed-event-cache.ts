@@ -1,6 +1,7 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
 import { RecentEvents, type SeqRange } from '../runtime/recent-events.js';
+import { streamKey } from '../runtime/stream-key.js';
 
 /** Returns the last sequence number of a stream that a feed has delivered. */
 export type DeliveredUpTo = (shard: number, actor: Actor) => number;
@@ -16,29 +17,33 @@ const trimInterval = 8;
  * that keep up do not read the log: a query per shard and commit cost more than a small commit itself.
  */
 export class FeedEventCache {
-  private readonly shards = new Map<number, RecentEvents<Actor>>();
+  private readonly recent: RecentEvents<string>;
   private readonly feeds = new Set<DeliveredUpTo>();
 
-  constructor(private readonly bytesMaxPerStream: number) {}
+  /** Memory of the unapplied events that all feeds have skipped. Each feed adds and subtracts its own. */
+  skippedBytes = 0;
+
+  constructor(private readonly bytesMax: number) {
+    this.recent = new RecentEvents(bytesMax);
+  }
 
   /** Keeps events for a feed from now on, until the returned function is called. */
   addFeed(deliveredUpTo: DeliveredUpTo): () => void {
     this.feeds.add(deliveredUpTo);
     return () => {
       this.feeds.delete(deliveredUpTo);
-      if (this.feeds.size === 0) this.shards.clear();
+      if (this.feeds.size === 0) this.recent.dropWhere(() => true);
     };
   }
 
   /** Adds the events of a commit, in order. */
   committed(shard: number, events: readonly StoredEvent[]): void {
     if (this.feeds.size === 0 || events.length === 0) return;
-    let recent = this.shards.get(shard);
-    if (!recent) this.shards.set(shard, (recent = new RecentEvents(this.bytesMaxPerStream)));
     for (const [actor, run] of Map.groupBy(events, ({ event }) => event.dot.actor)) {
+      const stream = streamKey(shard, actor);
       if (run.some(({ event }) => event.dot.seq % trimInterval === 0))
-        recent.dropUpTo(actor, this.deliveredByAll(shard, actor));
-      recent.add(actor, run);
+        this.recent.dropUpTo(stream, this.deliveredByAll(shard, actor));
+      this.recent.add(stream, run);
     }
   }
 
@@ -49,11 +54,21 @@ export class FeedEventCache {
   }
 
   lost(shard: number): void {
-    this.shards.delete(shard);
+    this.recent.dropWhere((stream) => stream.startsWith(streamKey(shard, '')));
   }
 
-  /** The events of the range; `undefined` if some of them are not in memory. */
+  get bytes(): number {
+    return this.recent.bytes;
+  }
+
+  /** Stored bytes that one feed may read at once. It holds them while its client is slow, and decoded they take four times as much. */
+  get stepBytesMax(): number {
+    return Math.ceil(this.bytesMax / 4 / Math.max(1, this.feeds.size));
+  }
+
+  /** The first events of the range, up to `stepBytesMax`; `undefined` if some events of the range are not in memory. */
   range(shard: number, actor: Actor, range: SeqRange): readonly StoredEvent[] | undefined {
-    return this.shards.get(shard)?.range(actor, range);
+    const stream = streamKey(shard, actor);
+    return this.recent.range(stream, this.recent.truncate(stream, range, this.stepBytesMax));
   }
 }

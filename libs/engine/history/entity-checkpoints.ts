@@ -34,8 +34,8 @@ import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import { decodeStored } from '../shard/decode-stored-state.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
-import { bytesOf } from '../shard/entity-cache.js';
-import { eventsAtOnce } from '../executor/events-at-once.js';
+import { memoryOfEvents } from '../runtime/memory-size.js';
+import { bytesOf, eventsAtOnce } from '../executor/events-at-once.js';
 import { checkReadable } from '../executor/readable-history.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -71,9 +71,8 @@ const grownMax = 10_000;
 /** Prepared rebuilds that are kept in memory. */
 const preparedMax = 32;
 
-/** Events of one entity that are prepared together, and their bytes. A batch applies them at once. */
+/** Events of one entity that are prepared together. A batch applies them at once. */
 const pendingMax = 4_096;
-const pendingBytesMax = 16 * 1024 * 1024;
 
 /** The first page of a history. The next ones are larger, up to `pageBytesMax`, because the size of events is not known before. */
 const firstPageEvents = 64;
@@ -233,9 +232,10 @@ export class EntityCheckpoints implements Checkpoints {
     // Some that were prepared before could not be applied, for example because of the other events of their group.
     const isRepeated = [...(this.preparedConflicts.get(key)?.added ?? [])].some((dot) => unapplied.has(dot));
     const events: Event[] = [];
+    const bytesMax = this.context.limits.historyBytesMax / 2 / rebuildsMax;
     for await (const page of this.pages(shard, entity, seen)) {
       for (const event of page) events.push(event);
-      if (events.length >= pendingMax || bytesOf(events) >= pendingBytesMax) break;
+      if (events.length >= pendingMax || memoryOfEvents(events) >= bytesMax) break;
     }
     const pending: Event[] = [];
     let known = seen;

@@ -41,7 +41,7 @@ export function isWithinShare(own: number, total: number, max: number): boolean 
 export class FairShare {
   private readonly usage = new ClientUsage();
 
-  constructor(private readonly max: number) {}
+  constructor(readonly max: number) {}
 
   /** What all clients hold together. */
   get total(): number {

@@ -1,26 +1,66 @@
 import { clockOffsetMillisMax } from '@atoll/core/clocks/clock-check.js';
+import { shardsDefault } from '@atoll/core/events/sharding.js';
 
 const mebibyte = 1024 * 1024;
 
 /**
- * Limits on memory, queues and message sizes of one region process, with their defaults. Sizes are in bytes.
+ * How a process divides its memory, in percent (INV-15, ADR 0030). These limits count real memory, not encoded sizes. For each of
+ * them, test/memory compares the count with the memory.
  */
-export const limitsDefault = {
+export const memoryShares = {
+  /** Entity states, with their events that are not stable. */
+  cacheBytesMax: 28,
+  /**
+   * Requests in progress of one client that is alone, HTTP and gRPC together; more are answered `overloaded`. Several clients share
+   * them fairly, and hold at most 8/7 of it together (`isWithinShare`). The same holds for the next three limits.
+   */
+  requestsMax: 7,
+  /** Bodies of these requests: their bytes as they arrive, and then their decoded form. */
+  requestBytesMax: 10,
+  /** Commands in progress, including those that wait for their session, for acks or for escrow. They can outlive their request. */
+  commandBytesMax: 7,
+  /** Commands that wait for a batch, also those that another process has forwarded. */
+  commandQueueBytesMax: 4,
+  /** Received events that wait to be applied. When it is full, the Kafka consumer pauses. */
+  applyQueueBytesMax: 5,
+  /** Events that arrived before their predecessors. When it is full, they are dropped and fetched again later. */
+  reorderBufferBytesMax: 3,
+  /** Unapplied events kept in memory; others are read from the log when they can be applied. */
+  bufferedEventsBytesMax: 3,
+  /** The index of all unapplied events. When it is full, the streams that have filled it pause. */
+  unappliedBytesMax: 12,
+  /** Undecided strong events. The limit is per shard. A leader whose own events take half of it accepts no further command. */
+  undecidedBytesMax: 6,
+  /** Earlier events of entities: half for those that batches read ahead, and half for the pending events of rebuilds. */
+  historyBytesMax: 5,
+  /** Committed events kept for the publisher; older ones are read from the log. */
+  publishRingBytesMax: 2,
+  /** Committed events kept for change feeds; a feed that is further behind reads the log. */
+  feedRingBytesMax: 2,
+  /** Unapplied events that change feeds have skipped, to deliver them later. When it is full, feeds wait for such events. */
+  feedSkippedBytesMax: 6,
+};
+
+/** Memory of a request in progress, with its connection and without its body. */
+export const requestMemoryBytes = 16 * 1024;
+
+/** The program itself, and the limits that do not depend on the memory. */
+const reservedHeapBytes = 96 * mebibyte;
+/** The remainder of the heap is for batches, responses and garbage. */
+const dividedShareOfHeap = 0.8;
+/** With less, the body of the largest request does not fit. */
+export const heapBytesMin = 224 * mebibyte;
+export const heapBytesDefault = 1024 * mebibyte;
+
+/** Limits on queues and message sizes that do not depend on the memory. Sizes are in bytes. */
+const fixedLimits = {
   /**
    * Commands and events in one transaction. More does not raise throughput and adds latency. One received record or range can
    * exceed it.
    */
   batchItemsMax: 512,
-  /** Event bytes in one transaction. */
+  /** Bytes of the commands and events in one transaction. */
   batchBytesMax: 4 * mebibyte,
-  /**
-   * Requests in progress of one client that is alone, HTTP and gRPC together; more are answered `overloaded` (INV-15).
-   * Several clients share them fairly, and hold at most 8/7 of it together (`isWithinShare`). The same holds for the limits on
-   * commands below. Each request takes about 20 KiB.
-   */
-  requestsMax: 4_096,
-  /** Bytes of their bodies, shared in the same way. Decoded bodies take several times as much memory. */
-  requestBytesMax: 64 * mebibyte,
   /**
    * Requests in progress of operators. They are not taken from those of clients, so that an operator can act during an
    * overload. The value is enough for dashboards and scripts, and bounds what a faulty one can do.
@@ -28,39 +68,27 @@ export const limitsDefault = {
   operatorRequestsMax: 256,
   /** Bytes of their bodies, which are small. The value fits a few of the largest size that HTTP accepts. */
   operatorRequestBytesMax: 4 * mebibyte,
-  /** Commands in progress, including those that wait for their session, for acks or for escrow. */
+  /** Commands in progress, however small they are. */
   commandsMax: 20_000,
   /** Commands that wait for a batch; more are answered `overloaded`. The value is about two seconds of work. */
   commandQueueMax: 10_000,
-  /** Bytes of the commands that wait for a batch. */
-  commandQueueBytesMax: 64 * mebibyte,
   /**
    * The adaptive bound on the command queue never goes below this, so that a region with little traffic can
    * fill its batches.
    */
   commandQueueMin: 128,
-  /** Received events that wait to be applied. When it is full, the Kafka consumer pauses. */
-  applyQueueBytesMax: 32 * mebibyte,
-  /** Events that arrived before their predecessors. When it is full, they are dropped and fetched again later. */
-  reorderBufferBytesMax: 32 * mebibyte,
   /**
    * Bounded counters for which a region requests a share of new units at the same time. For others, their first spend requests
    * it. 0: the units stay in the region that added them until another one needs some.
    */
   escrowSharesMax: 256,
-  /** Entity states in memory. */
-  cacheBytesMax: 256 * mebibyte,
-  /** Unapplied events kept in memory; others are read from the log when they can be applied. */
-  bufferedEventsBytesMax: 64 * mebibyte,
-  /** Undecided strong events kept in memory per shard. A leader with more of its own accepts no further command. */
-  undecidedBytesMax: 4 * mebibyte,
   /**
    * Applied events kept per cached entity, to detect conflicts without reading the log. The value covers the
    * events that are not stable yet of an entity with a thousand writes per second.
    */
   tailEventsMax: 2_048,
-  /** Bytes of these events. Documents are large, and none of their changes is stable while a region is down. */
-  tailBytesMax: mebibyte,
+  /** Memory of these events. Documents are large, and none of their changes is stable while a region is down. */
+  tailBytesMax: 2 * mebibyte,
   /**
    * A checkpoint is written whenever an entity has this many more events. A rebuild reads the events above it,
    * which takes a batch a few milliseconds.
@@ -77,10 +105,6 @@ export const limitsDefault = {
   entityBytesMax: 4 * mebibyte,
   /** All events of one atomic group. A receiver buffers a group until its last event arrives. */
   groupBytesMax: 3 * mebibyte,
-  /** Committed events kept per shard for the publisher; older ones are read from the log. */
-  publishRingBytesMax: 4 * mebibyte,
-  /** Committed events kept per shard and actor for change feeds; a feed that is further behind reads the log. */
-  feedRingBytesMax: mebibyte / 2,
   /**
    * Flow control: events sent to a region and not yet confirmed by its heartbeats. The value is what a region
    * applies in half a second, which is longer than a few heartbeats plus the slowest link.
@@ -117,7 +141,28 @@ export const limitsDefault = {
   tokenCacheBytesMax: 2 * mebibyte,
 };
 
-export type Limits = Readonly<typeof limitsDefault>;
+export type Limits = Readonly<typeof fixedLimits & typeof memoryShares>;
+
+/** The limits of a process whose heap may grow to `heapBytes`, which is at least `heapBytesMin`. */
+export function limitsFor({
+  heapBytes,
+  shards,
+}: {
+  readonly heapBytes: number;
+  readonly shards: number;
+}): Limits {
+  const percentBytes = ((heapBytes - reservedHeapBytes) * dividedShareOfHeap) / 100;
+  const units: Partial<typeof memoryShares> = {
+    requestsMax: requestMemoryBytes,
+    undecidedBytesMax: shards,
+  };
+  const limits = { ...fixedLimits, ...memoryShares };
+  for (const name of Object.keys(memoryShares) as (keyof typeof memoryShares)[])
+    limits[name] = Math.floor((memoryShares[name] * percentBytes) / (units[name] ?? 1));
+  return limits;
+}
+
+export const limitsDefault = limitsFor({ heapBytes: heapBytesDefault, shards: shardsDefault });
 
 /** Intervals and timeouts, with their defaults. All in milliseconds. */
 export const timingDefault = {

@@ -227,6 +227,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     executor,
     // It saves its offsets when it stops, which needs the shards.
     publisher,
+    memory.cacheTrimming,
     history.runnable,
     // Elections, joins and transfers of escrow wait for the events that it fetches.
     antiEntropy.runnable,

@@ -34,6 +34,9 @@ export interface ComparedPolicies {
 
 const askingPollMillis = 100;
 
+/** A stream with fewer unapplied events never pauses. */
+const pausedEventsMin = 100;
+
 /** Receives the events of other regions, from Kafka or fetched from a region that stores them. */
 export class Receiver {
   private readonly reorderBuffer: ReorderBuffer;
@@ -83,6 +86,7 @@ export class Receiver {
       // Only a database that has not joined may lack what this region had published.
       if (record.origin === identity.region && serves(state.joinState)) continue;
       const events = this.authenticate(record);
+      if (this.isPaused(record.shard, events[0]?.event.dot.actor)) continue;
       if (events.length > 0) this.deliveredAt.set(record.origin, clock.monotonicMillis());
       for (const event of events) {
         const actors = this.actors.get(record.shard);
@@ -110,6 +114,7 @@ export class Receiver {
   ): Promise<void> {
     const { telemetry } = this.context;
     const { workQueue } = this.parts;
+    if (this.isPaused(shard, actor)) return;
     /** The region will send the same bytes again: the stream cannot go on if this is the next event of it. */
     const refuse = (prev: string | undefined): void => {
       this.refuse('malformed');
@@ -126,6 +131,22 @@ export class Receiver {
       else this.queueInOrder(stored);
     }
     await workQueue.untilRoom();
+  }
+
+  /**
+   * Whether the events of a stream are dropped, because it has helped to fill the index of unapplied events (INV-15). They are
+   * fetched when there is room. Other streams continue, so the earliest event that pending ones wait for can always arrive.
+   */
+  private isPaused(shard: number, actor: Actor | undefined): boolean {
+    const { workQueue } = this.parts;
+    const seqs = actor === undefined ? undefined : workQueue.stateOf(shard)?.unapplied.seqsOf(actor);
+    if (!seqs || seqs.decidedCount < pausedEventsMin) return false;
+    const bytes = workQueue
+      .owned()
+      .reduce((sum, one) => sum + (workQueue.stateOf(one)?.unapplied.bytes ?? 0), 0);
+    if (bytes < this.context.limits.unappliedBytesMax) return false;
+    this.refuse('too_many_unapplied');
+    return true;
   }
 
   /** When Kafka last delivered events of a region, in monotonic milliseconds. */

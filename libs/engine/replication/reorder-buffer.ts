@@ -1,11 +1,12 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
+import { StoredEventMemory } from '../runtime/memory-size.js';
 import { streamKey } from '../runtime/stream-key.js';
 
 /** Events that arrived before their predecessors, with a limit in bytes over all streams (INV-15). */
 export class ReorderBuffer {
   private readonly streams = new Map<string, Map<number, StoredEvent>>();
-  private usedBytes = 0;
+  private readonly memory = new StoredEventMemory();
 
   constructor(private readonly bytesMax: number) {}
 
@@ -15,10 +16,13 @@ export class ReorderBuffer {
     const key = streamKey(shard, actor);
     const stream = this.streams.get(key) ?? new Map<number, StoredEvent>();
     if (stream.has(seq)) return true;
-    if (this.usedBytes + stored.bytes.length > this.bytesMax) return false;
+    this.memory.add(stored);
+    if (this.memory.bytes > this.bytesMax) {
+      this.memory.remove(stored);
+      return false;
+    }
     stream.set(seq, stored);
     this.streams.set(key, stream);
-    this.usedBytes += stored.bytes.length;
     return true;
   }
 
@@ -30,7 +34,7 @@ export class ReorderBuffer {
     const stored = stream?.get(seq);
     if (!stream || !stored) return undefined;
     stream.delete(seq);
-    this.usedBytes -= stored.bytes.length;
+    this.memory.remove(stored);
     if (stream.size === 0) this.streams.delete(key);
     return stored;
   }
@@ -58,12 +62,12 @@ export class ReorderBuffer {
   private drop(isDropped: (key: string) => boolean): void {
     for (const [key, stream] of this.streams) {
       if (!isDropped(key)) continue;
-      for (const stored of stream.values()) this.usedBytes -= stored.bytes.length;
+      for (const stored of stream.values()) this.memory.remove(stored);
       this.streams.delete(key);
     }
   }
 
   get bytes(): number {
-    return this.usedBytes;
+    return this.memory.bytes;
   }
 }

@@ -1,4 +1,5 @@
 import type { StoredEvent } from '@atoll/core/events/event.js';
+import { StoredEventMemory } from './memory-size.js';
 
 /** A range of sequence numbers, both ends included. */
 export interface SeqRange {
@@ -10,14 +11,14 @@ interface Ring {
   /** Sequence number of the first event in `events`. */
   first: number;
   events: StoredEvent[];
-  bytes: number;
 }
 
-/** The latest events of each stream, to pass them on without reading the log. Bounded per stream (INV-15). */
+/** The latest events of each stream, to pass them on without reading the log. One limit holds for all streams (INV-15). */
 export class RecentEvents<Stream> {
   private readonly rings = new Map<Stream, Ring>();
+  private readonly memory = new StoredEventMemory();
 
-  constructor(private readonly bytesMaxPerStream: number) {}
+  constructor(private readonly bytesMax: number) {}
 
   /** Adds consecutive events. If they do not continue the stored ones, they replace them. */
   add(stream: Stream, events: readonly StoredEvent[]): void {
@@ -25,18 +26,28 @@ export class RecentEvents<Stream> {
     if (!head) return;
     let ring = this.rings.get(stream);
     if (!ring || ring.first + ring.events.length !== head.event.dot.seq) {
-      ring = { first: head.event.dot.seq, events: [], bytes: 0 };
+      this.drop(stream);
+      ring = { first: head.event.dot.seq, events: [] };
       this.rings.set(stream, ring);
     }
     for (const stored of events) {
       ring.events.push(stored);
-      ring.bytes += stored.bytes.length;
+      this.memory.add(stored);
     }
-    this.trim(ring);
+    this.trim();
   }
 
   drop(stream: Stream): void {
+    for (const stored of this.rings.get(stream)?.events ?? []) this.memory.remove(stored);
     this.rings.delete(stream);
+  }
+
+  dropWhere(isDropped: (stream: Stream) => boolean): void {
+    for (const stream of this.rings.keys()) if (isDropped(stream)) this.drop(stream);
+  }
+
+  get bytes(): number {
+    return this.memory.bytes;
   }
 
   /** The events of the range; `undefined` if some of them are not in memory. */
@@ -71,20 +82,14 @@ export class RecentEvents<Stream> {
   }
 
   private dropFirst(ring: Ring, count: number): void {
-    for (const { bytes } of ring.events.slice(0, count)) ring.bytes -= bytes.length;
+    for (const stored of ring.events.slice(0, count)) this.memory.remove(stored);
     ring.events = ring.events.slice(count);
     ring.first += count;
   }
 
-  private trim(ring: Ring): void {
-    if (ring.bytes <= this.bytesMaxPerStream) return;
-    let dropped = 0;
-    // Drops half at once, because copying the array is expensive.
-    while (ring.bytes > this.bytesMaxPerStream / 2 && dropped < ring.events.length - 1) {
-      ring.bytes -= ring.events[dropped]?.bytes.length ?? 0;
-      dropped += 1;
-    }
-    ring.events = ring.events.slice(dropped);
-    ring.first += dropped;
+  /** Drops the older half of each stream at once, because copying the arrays is expensive. */
+  private trim(): void {
+    while (this.memory.bytes > this.bytesMax)
+      for (const ring of this.rings.values()) this.dropFirst(ring, Math.ceil(ring.events.length / 2));
   }
 }

@@ -48,7 +48,7 @@ test('a replaced or removed entry no longer counts towards the limit', () => {
   map.set('c', sized(40));
   expect(map.remove('b')?.bytes).toBe(30);
   expect(map.remove('b')).toBeUndefined();
-  map.deleteWhere(({ bytes }) => bytes === 40);
+  map.removeWhere(({ bytes }) => bytes === 40);
   expect([map.bytes, evicted]).toEqual([20, []]);
 });
 
@@ -58,7 +58,7 @@ test.each([
 ])('a cache that %s keeps no removed entry in memory', async (_history, evictions) => {
   const { map } = cacheOf(1_000);
   for (let at = 0; at < evictions; at += 1) map.set(`large ${at}`, sized(600));
-  map.deleteWhere(() => true);
+  map.removeWhere(() => true);
   const entries = Array.from({ length: 20_000 }, (_, at) => {
     const entry = sized(1);
     map.remove(`entry ${at % 500}`);

@@ -1,9 +1,9 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
+import { memoryOfEvent } from '../runtime/memory-size.js';
 
-/** Estimated memory of a decoded event: this many bytes per stored byte, plus a fixed part. */
-const memoryPerStoredByte = 3;
-const memoryPerEvent = 600;
+/** Memory of an entry with its key, besides the event. */
+const entryBytes = 130;
 
 interface BufferedEvent {
   readonly event: Event;
@@ -24,8 +24,8 @@ export class BufferedEvents {
     return this.shards.get(shard)?.get(dotKey(dot));
   }
 
-  add(shard: number, { event, bytes: { length } }: StoredEvent): void {
-    const bytes = length * memoryPerStoredByte + memoryPerEvent;
+  add(shard: number, { event }: StoredEvent): void {
+    const bytes = entryBytes + memoryOfEvent(event);
     if (this.usedBytes + bytes > this.bytesMax) return;
     const events = this.shards.get(shard) ?? new Map<string, BufferedEvent>();
     this.drop(shard, event.dot);

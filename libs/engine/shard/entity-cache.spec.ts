@@ -19,7 +19,7 @@ function cached(id: string, changes: Partial<CachedEntity> = {}): CachedEntity {
   return { entity: { type: type.name, id }, shard: 0, state, tailAbove: state.seen, tail: [], ...changes };
 }
 
-/** Has room for two decoded entities and about two hundred encoded ones. */
+/** Has room for a few decoded entities and about a hundred encoded ones. */
 function small(stable: VersionVector = emptyVector): EntityCache {
   return new EntityCache({ bytesMax: 16 * 4_000, types, stable: () => stable });
 }
@@ -48,6 +48,29 @@ test('keeps the unstable events of an encoded entity, and drops the stable ones'
   fill(cache, 0, 20);
   expect(cache.get('a')).toMatchObject({ tail: [second], tailAbove: vectorOf('us:1') });
   expect(cache.get('b')).toMatchObject({ tail: [], tailAbove: vectorOf('us:2') });
+});
+
+test('keeps the states when unstable events fill their part of the cache', () => {
+  const cache = small();
+  const unstable = { tail: [first, second], tailAbove: emptyVector, tailBytes: 5_000 };
+  for (let at = 0; at < 20; at += 1) cache.set(`${at}`, cached(`${at}`, unstable), text);
+  expect(cache.get('18')).toMatchObject({ tail: [first, second], tailAbove: emptyVector });
+  expect(cache.get('0')).toMatchObject({ tail: [], tailAbove: state.seen });
+});
+
+test('frees the tails of entities that are not written again, when they have become stable', () => {
+  const stable = new Map(vectorOf('us:1'));
+  const cache = small(stable);
+  const unstable = { tail: [first, second], tailAbove: emptyVector, tailBytes: 5_000 };
+  for (const id of ['encoded', 'decoded']) cache.set(id, cached(id, unstable), text);
+  const { bytes } = cache;
+  cache.dropStableTails();
+  expect(cache.bytes).toBe(bytes);
+  stable.set(second.dot.actor, second.dot.seq);
+  cache.dropStableTails();
+  expect(cache.bytes).toBeLessThan(bytes - unstable.tailBytes);
+  for (const id of ['decoded', 'encoded'])
+    expect(cache.get(id)).toMatchObject({ tail: [], tailAbove: state.seen });
 });
 
 test('replaces an encoded entity when it is set again', () => {

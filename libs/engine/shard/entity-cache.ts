@@ -6,7 +6,8 @@ import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.j
 import { decodeEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import type { Writable } from '@atoll/core/encoding/collections.js';
+import { getOrPut, type Writable } from '@atoll/core/encoding/collections.js';
+import { memoryOf, memoryOfEvents, memoryOfText } from '../runtime/memory-size.js';
 import { SecondChanceCache } from '../runtime/second-chance-cache.js';
 
 /** The committed state of an entity, with its latest events. */
@@ -19,7 +20,7 @@ export interface CachedEntity {
   /** `tail` holds all applied events that this vector does not include. */
   readonly tailAbove: VersionVector;
   readonly tail: readonly Event[];
-  /** `bytesOf` the tail. Absent: 0. */
+  /** Memory of the tail. Absent: 0. */
   readonly tailBytes?: number;
   /** Only of entities with many concurrent events: the index that finds their conflicts. */
   readonly index?: ReusableIndex;
@@ -61,48 +62,58 @@ interface DecodedEntity extends CachedEntity {
 }
 
 export interface EntityCacheParts {
-  /** Limit of the estimated memory (INV-15). */
+  /** Limit of the memory (INV-15). */
   readonly bytesMax: number;
   readonly types: EntityTypes;
   /** Events of the shard that every member region has applied. */
   readonly stable: (shard: number) => VersionVector;
 }
 
-/** Estimated memory of an entity, and of each of its events and conflicts, besides the text. */
-const overheadBytes = 600;
-/** The part of the limit that is for decoded entities. */
-const decodedShare = 1 / 16;
+/** Memory of an entry besides its texts and state, of a conflict, and of a command in an index. */
+const encodedBytes = 220;
+const decodedBytes = 280;
+const conflictBytes = 520;
+const indexedBytes = 800;
+/** The parts of the limit for decoded entities, and for encoded ones that have a tail. */
+const decodedShare = 1 / 8;
+const withTailShare = 1 / 4;
 
 /**
- * Entities of the shards that this process owns, within a limit in bytes. At the limit the least recently used ones are
- * dropped.
+ * Entities of the shards that this process owns, within a limit in bytes. An entity is in one of three parts. When a part is full,
+ * its least recently used entities move on:
+ *
+ *     decoded ──► encoded, with its tail ──► encoded ──► only in the database
  *
  * Only entities in use are kept decoded. The others are kept as one string each, because the garbage collector visits
  * every live object, about twenty per decoded entity: with 100,000 of them that took a fifth of the time of a write.
  * Decoding one takes a few microseconds.
+ *
+ * While a region is down, no event becomes stable. Tails have a part of their own, so that they do not displace the states then.
  */
 export class EntityCache {
   private readonly decoded: SecondChanceCache<DecodedEntity>;
+  private readonly withTail: SecondChanceCache<EncodedEntity>;
   private readonly encoded: SecondChanceCache<EncodedEntity>;
 
   constructor(private readonly parts: EntityCacheParts) {
-    const decodedBytesMax = parts.bytesMax * decodedShare;
-    this.encoded = new SecondChanceCache(parts.bytesMax - decodedBytesMax, () => undefined);
-    this.decoded = new SecondChanceCache(decodedBytesMax, (key, entity) => this.encode(key, entity));
+    const { bytesMax } = parts;
+    this.decoded = new SecondChanceCache(bytesMax * decodedShare, (key, entity) => this.encode(key, entity));
+    this.withTail = new SecondChanceCache(bytesMax * withTailShare, (key, entity) =>
+      this.keepWithoutTail(key, entity),
+    );
+    this.encoded = new SecondChanceCache(bytesMax * (1 - decodedShare - withTailShare), () => undefined);
   }
 
   get(key: string): CachedEntity | undefined {
     const found = this.decoded.get(key);
     if (found) return found;
-    const encoded = this.encoded.remove(key);
+    const encoded = this.removeEncoded(key);
     return encoded && this.decode(key, encoded);
   }
 
   /** @param text the entity's state as it is stored in the database */
   set(key: string, committed: CachedEntity, text: string): CachedEntity {
     const { entity, shard, state, tailAbove, tail, tailBytes = 0, index, conflicts } = committed;
-    const count = tail.length + (index?.size ?? 0) + (conflicts?.length ?? 0) + 1;
-    const bytes = 2 * text.length + tailBytes + count * overheadBytes;
     const decoded: Writable<DecodedEntity> = {
       entity,
       shard,
@@ -112,23 +123,42 @@ export class EntityCache {
       tail,
       tailBytes,
       text,
-      bytes,
+      bytes: decodedBytes + memoryOfEntry(key, committed, text) + memoryOf(state) + memoryOfTail(committed),
     };
     if (index) decoded.index = index;
     if (conflicts) decoded.conflicts = conflicts;
-    // An entity is in one of the two caches.
-    if (!this.decoded.set(key, decoded)) this.encoded.remove(key);
+    if (!this.decoded.set(key, decoded)) this.removeEncoded(key);
     return decoded;
+  }
+
+  /** Frees the tails whose events have all become stable. A write does that only for its own entity. */
+  dropStableTails(): void {
+    const vectors = new Map<number, VersionVector>();
+    const stableOf = (shard: number): VersionVector =>
+      getOrPut(vectors, shard, () => this.parts.stable(shard));
+    const isStable = ({ shard, tail }: Pick<CachedEntity, 'shard' | 'tail'>): boolean =>
+      tail.length > 0 && tail.findLast(({ dot }) => !includes(stableOf(shard), dot)) === undefined;
+    for (const [key, entity] of this.withTail.removeWhere(isStable)) this.keepWithoutTail(key, entity);
+    this.decoded.shrink((decoded) => {
+      if (!isStable(decoded)) return decoded;
+      const { index: _index, ...rest } = decoded;
+      const bytes = decoded.bytes - memoryOfTail(decoded);
+      return { ...rest, tail: noEvents, tailAbove: decoded.state.seen, tailBytes: 0, bytes };
+    });
   }
 
   /** Drops all entities of a shard that this process no longer owns. */
   lost(shard: number): void {
-    this.decoded.deleteWhere((entity) => entity.shard === shard);
-    this.encoded.deleteWhere((entity) => entity.shard === shard);
+    for (const part of [this.decoded, this.withTail, this.encoded])
+      part.removeWhere((entity) => entity.shard === shard);
   }
 
   get bytes(): number {
-    return this.decoded.bytes + this.encoded.bytes;
+    return this.decoded.bytes + this.withTail.bytes + this.encoded.bytes;
+  }
+
+  private removeEncoded(key: string): EncodedEntity | undefined {
+    return this.encoded.remove(key) ?? this.withTail.remove(key);
   }
 
   private decode(
@@ -146,32 +176,40 @@ export class EntityCache {
     const { entity, shard, text, conflicts } = decoded;
     const { tail, tailAbove } =
       decoded.tail.length === 0 ? decoded : withoutStable(decoded, this.parts.stable(shard));
-    const tailBytes = tail === decoded.tail ? (decoded.tailBytes ?? 0) : bytesOf(tail);
-    const count = tail.length + (conflicts?.length ?? 0);
-    const bytes = text.length + tailBytes + overheadBytes / 2 + count * overheadBytes;
-    const events = tail.length === 0 ? { tail: noEvents } : { tail, tailAbove, tailBytes };
-    this.encoded.set(key, { entity, shard, text, ...events, bytes, ...(conflicts && { conflicts }) });
+    if (tail.length === 0) return this.keepWithoutTail(key, decoded);
+    const tailBytes = tail === decoded.tail ? (decoded.tailBytes ?? 0) : memoryOfEvents(tail);
+    const bytes = encodedBytes + memoryOfEntry(key, decoded, text) + memoryOf(tailAbove) + tailBytes;
+    this.withTail.set(key, { entity, shard, text, tail, tailAbove, tailBytes, bytes, conflicts });
+  }
+
+  private keepWithoutTail(key: string, kept: EncodedEntity): void {
+    const { entity, shard, text, conflicts } = kept;
+    const bytes = encodedBytes + memoryOfEntry(key, kept, text);
+    this.encoded.set(key, { entity, shard, text, tail: noEvents, bytes, conflicts });
   }
 }
 
 const noEvents: readonly Event[] = [];
 
-/** The length of all texts in the changes and descriptions of events. The rest of an event is small. */
-export function bytesOf(events: readonly Event[]): number {
-  let bytes = 0;
-  for (const { changes, description = null } of events) {
-    bytes += textLengthOf(description);
-    for (const { change } of changes) bytes += textLengthOf(change);
-  }
-  return bytes;
+/** What an entity takes in each part of the cache. */
+function memoryOfEntry(
+  key: string,
+  { entity, conflicts }: Pick<CachedEntity, 'entity' | 'conflicts'>,
+  text: string,
+): number {
+  return (
+    memoryOfText(key) +
+    memoryOfText(entity.id) +
+    memoryOfText(text) +
+    (conflicts?.length ?? 0) * conflictBytes
+  );
 }
 
-function textLengthOf(json: Json): number {
-  if (typeof json === 'string') return json.length;
-  if (typeof json !== 'object' || json === null) return 0;
-  let length = 0;
-  for (const value of Object.values(json)) length += textLengthOf(value as Json);
-  return length;
+/** With its index, which also keeps events that have left the tail. */
+function memoryOfTail({ tail, tailBytes = 0, index }: CachedEntity): number {
+  if (!index) return tailBytes;
+  const events = Math.max(index.size, tail.length);
+  return Math.ceil((tailBytes * events) / Math.max(1, tail.length)) + index.size * indexedBytes;
 }
 
 /**

@@ -6,6 +6,7 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { Command, CommandPart } from '../ports/service.js';
+import { memoryOf } from '../runtime/memory-size.js';
 import { entityKey } from '@atoll/core/events/event.js';
 
 /** A validated command, with all that the owner of its shard needs to decide it. */
@@ -32,7 +33,7 @@ export interface PreparedCommand extends Omit<Command, 'also'> {
   readonly isAnsweredEarly?: boolean;
   /** Only of a causal command: the events of all shards that its session has seen, without stable ones. */
   readonly dependencies?: Dependencies;
-  /** Approximate size, for the limit of the work queue: characters of the canonical form. */
+  /** Its memory in the work queue, with all its parts. */
   readonly bytes: number;
   /** The further parts of an atomic change. */
   readonly also?: readonly PreparedCommand[];
@@ -64,13 +65,24 @@ export function prepareCommand(
   const canonical = canonicalCommand(command);
   const digest = hashing.sha256OfText(canonical).slice(0, digestCharacters);
   const shared: SharedValues = { command, preparation, digest };
-  const prepared = prepare(command, shared, canonical.length);
+  const prepared = prepare(command, shared, memoryOfCommand(command, preparation));
   const { also, resolves, conflict, session } = command;
   if (resolves) prepared.resolves = resolves;
   if (conflict) prepared.conflict = conflict;
   if (session !== undefined) prepared.session = session;
   if (also && also.length > 0) prepared.also = also.map((part) => prepare(part, shared, 0));
   return prepared;
+}
+
+/** A prepared part with its place in the queue and its timer, besides what the client has sent. */
+const partBytes = 850;
+
+function memoryOfCommand(command: Command, { dependencies }: CommandPreparation): number {
+  let bytes = memoryOf(dependencies) + memoryOf(command.note);
+  for (const { entity, operations, observed, ifMatch } of [command, ...(command.also ?? [])])
+    bytes +=
+      partBytes + 2 * memoryOf(entity.id) + memoryOf(operations) + memoryOf(observed) + memoryOf(ifMatch);
+  return bytes;
 }
 
 /** The values that all parts of an atomic change share. */

@@ -11,6 +11,10 @@ export class SortedSeqs {
     return this.seqs.length === 0;
   }
 
+  get size(): number {
+    return this.seqs.length;
+  }
+
   values(): Iterable<number> {
     return this.seqs.values();
   }

@@ -26,6 +26,7 @@ import {
   type LogStatus,
   type Position,
 } from '@atoll/core/consensus/strong-log.js';
+import { memoryOfEvent } from '../runtime/memory-size.js';
 
 /** A stored strong event of which this region does not know yet whether a majority stores it. */
 export interface UndecidedEvent {
@@ -37,8 +38,15 @@ export interface UndecidedEvent {
   readonly last?: Dot;
   /** Absent if memory was short (INV-15). It is read from the log again when it is decided. */
   readonly event?: Event;
-  /** Stored size of `event`. */
+  /** `memoryOfUndecided(event)` */
   readonly bytes?: number;
+}
+
+/** Memory of a row with its key, besides the event. */
+const rowBytes = 180;
+
+export function memoryOfUndecided(event: Event): number {
+  return rowBytes + memoryOfEvent(event);
 }
 
 export function toUndecided({ dot, entity, epoch, group }: Event): UndecidedEvent {
@@ -111,7 +119,7 @@ export class StrongShard {
     return this.rows;
   }
 
-  /** Stored size of the undecided events that are in memory. */
+  /** Memory of the undecided events that are kept whole. */
   get undecidedBytes(): number {
     return this.bytesInMemory;
   }

@@ -4,6 +4,7 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { UnappliedRow } from '../ports/event-log.js';
 import { isWaitingFor } from '../ports/pending-rows.js';
 import { entityKey } from '@atoll/core/events/event.js';
+import { memoryOfText } from '../runtime/memory-size.js';
 import { DependentEvents } from './dependent-events.js';
 import { UnappliedSeqs } from './unapplied-seqs.js';
 
@@ -20,6 +21,7 @@ export class UnappliedIndex {
   private readonly waitingForMoves = new Map<string, UnappliedRow>();
   private quarantinedCount = 0;
   private pendingCount = 0;
+  private rowsBytes = 0;
 
   add(row: UnappliedRow): void {
     const key = entityKey(row.entity);
@@ -27,6 +29,7 @@ export class UnappliedIndex {
     this.remove(row.dot, row.entity);
     rows.set(dotKey(row.dot), row);
     this.byEntity.set(key, rows);
+    this.rowsBytes += memoryOfRow(row);
     getOrPut(this.seqsByActor, row.dot.actor, () => new UnappliedSeqs()).add(row);
     if (row.state === 'quarantined') this.quarantinedCount += 1;
     else {
@@ -42,6 +45,7 @@ export class UnappliedIndex {
     const row = rows?.get(dotKey(dot));
     if (!rows || !row) return;
     rows.delete(dotKey(dot));
+    this.rowsBytes -= memoryOfRow(row);
     if (rows.size === 0) this.byEntity.delete(key);
     const seqs = this.seqsByActor.get(dot.actor);
     seqs?.delete(dot.seq);
@@ -144,6 +148,11 @@ export class UnappliedIndex {
     return this.byEntity.size === 0;
   }
 
+  /** Its memory. */
+  get bytes(): number {
+    return this.rowsBytes + this.byEntity.size * entityBytes;
+  }
+
   get pending(): number {
     return this.pendingCount;
   }
@@ -151,6 +160,15 @@ export class UnappliedIndex {
   get quarantined(): number {
     return this.quarantinedCount;
   }
+}
+
+/** Memory of the map of an entity, of a row, and of a row's places among the dependent events. */
+const entityBytes = 220;
+const rowBytes = 300;
+const dependentBytes = 340;
+
+function memoryOfRow({ entity, waitsForShard }: UnappliedRow): number {
+  return rowBytes + memoryOfText(entity.id) + (waitsForShard === undefined ? 0 : dependentBytes);
 }
 
 const noRows: ReadonlyMap<string, UnappliedRow> = new Map();

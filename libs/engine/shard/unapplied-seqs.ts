@@ -34,6 +34,11 @@ export class UnappliedSeqs {
     return this.pending.values();
   }
 
+  /** The number of pending and quarantined events, without undecided ones. */
+  get decidedCount(): number {
+    return this.all.size - this.undecided.size;
+  }
+
   get isEmpty(): boolean {
     return this.all.isEmpty;
   }

@@ -58,7 +58,7 @@ describe('admission of requests', () => {
     expect(admission.inProgress.bytes).toBe(40);
     second.end();
     second.addBytes(1_000);
-    expect(admission.inProgress).toEqual({ requests: 0, bytes: 0, commands: 0 });
+    expect(admission.inProgress).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 });
   });
 
   it('accepts another client while one has reached its share, and names the client that it refuses', () => {

@@ -2,6 +2,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { ClientUsage, FairShare } from '../overload/fair-share.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { PreparedCommand } from '../shard/prepared-command.js';
 
 /** Reads and writes of clients, and requests of operators, which have a reserve of their own. */
 export type RequestClass = 'read' | 'write' | 'operate';
@@ -21,9 +22,14 @@ export interface AdmittedRequest {
   addBytes(bytes: number): void;
   /** Its body is complete. From now on its commands are counted one by one. */
   bodyReceived(): void;
+  /** Its body is decoded, and takes so much more memory than its bytes. @throws OperatingError overloaded */
+  addDecoded(bytes: number): void;
   /** Frees its place. Further calls do nothing. */
   end(): void;
 }
+
+/** Memory of the promises and closures of a command in progress. */
+const waitingCommandBytes = 3_200;
 
 /** Window of the moving average of commands per write request. */
 const averagedWritesMax = 128;
@@ -44,6 +50,7 @@ export class Admission {
   /** Operators can act while clients have used up everything else. */
   private readonly ofOperators: RequestCapacity;
   private readonly commands: FairShare;
+  private readonly commandBytes: FairShare;
   private writeRequests = 0;
   /** Write requests whose bodies are not complete. */
   private readonly incompleteWrites = new ClientUsage();
@@ -56,6 +63,7 @@ export class Admission {
   ) {
     const { requestsMax, requestBytesMax, operatorRequestsMax, operatorRequestBytesMax } = context.limits;
     this.commands = new FairShare(context.limits.commandsMax);
+    this.commandBytes = new FairShare(context.limits.commandBytesMax);
     this.ofClients = { requests: new FairShare(requestsMax), bytes: new FairShare(requestBytesMax) };
     this.ofOperators = {
       requests: new FairShare(operatorRequestsMax),
@@ -89,12 +97,15 @@ export class Admission {
       if (isIncomplete) this.incompleteWrites.add(client, -1);
       isIncomplete = false;
     };
+    const addBytes = (more: number): void => {
+      if (!isOpen) return;
+      if (!bytes.take(client, more)) throw this.refusal('bytes', client);
+      countedBytes += more;
+    };
     return {
-      addBytes: (more) => {
-        if (!isOpen) return;
-        if (!bytes.take(client, more)) throw this.refusal('bytes', client);
-        countedBytes += more;
-      },
+      addBytes,
+      // A body that is larger than the limit fits while it is the only one.
+      addDecoded: (more) => addBytes(Math.max(0, Math.min(more, bytes.max - countedBytes))),
       bodyReceived: () => {
         if (isIncomplete) this.addToAverage();
         complete();
@@ -122,16 +133,40 @@ export class Admission {
     if (!this.commands.take(client)) throw this.refusal('commands', client);
   }
 
+  /**
+   * Counts the memory of a command that has begun. One that is larger than the limit fits while it is the only one.
+   *
+   * @returns the counted bytes, for `endCommand`
+   * @throws OperatingError overloaded
+   */
+  holdCommand(client: string, { bytes }: Pick<PreparedCommand, 'bytes'>): number {
+    const counted = Math.min(waitingCommandBytes + bytes, this.commandBytes.max);
+    if (!this.commandBytes.take(client, counted))
+      throw new OperatingError('overloaded', details.commands(client));
+    return counted;
+  }
+
   /** @param error why the command failed, if it did */
-  endCommand(client: string, error?: unknown): void {
+  endCommand(client: string, error?: unknown, heldBytes = 0): void {
+    this.commandBytes.release(client, heldBytes);
     this.commands.release(client);
     if (error instanceof OperatingError && error.code === 'overloaded') this.countRefusal('commands');
   }
 
   /** Requests of clients, without those of operators, and all commands. */
-  get inProgress(): { readonly requests: number; readonly bytes: number; readonly commands: number } {
+  get inProgress(): {
+    readonly requests: number;
+    readonly bytes: number;
+    readonly commands: number;
+    readonly commandBytes: number;
+  } {
     const { requests, bytes } = this.ofClients;
-    return { requests: requests.total, bytes: bytes.total, commands: this.commands.total };
+    return {
+      requests: requests.total,
+      bytes: bytes.total,
+      commands: this.commands.total,
+      commandBytes: this.commandBytes.total,
+    };
   }
 
   /** Estimate of the commands in requests of the client whose bodies are not complete. */

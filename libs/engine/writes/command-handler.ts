@@ -82,6 +82,7 @@ export class CommandHandler {
       const answer = new Answer(this.context, this.parts.admission, command, resolve, reject);
       try {
         const write = this.identify(command, options);
+        answer.hold(write.prepared);
         const complete = async (): Promise<WriteOutcome> => {
           await this.waitForSession(write);
           const decided = await this.parts.router.decide(write.shard, write.prepared, write.deadlineMillis);
@@ -214,6 +215,7 @@ export class CommandHandler {
 /** Answers one command, and counts it: while it is under way, and by its outcome. */
 class Answer {
   private readonly beganMillis: number;
+  private heldBytes = 0;
 
   /** @throws OperatingError overloaded */
   constructor(
@@ -227,6 +229,11 @@ class Answer {
     this.beganMillis = context.clock.monotonicMillis();
   }
 
+  /** @throws OperatingError overloaded */
+  hold(prepared: PreparedCommand): void {
+    this.heldBytes = this.admission.holdCommand(this.command.caller ?? '', prepared);
+  }
+
   follow(outcome: Promise<WriteOutcome>): void {
     outcome.then(
       (value) => this.succeed(value),
@@ -235,7 +242,7 @@ class Answer {
   }
 
   succeed(outcome: WriteOutcome): void {
-    this.admission.endCommand(this.command.caller ?? '');
+    this.admission.endCommand(this.command.caller ?? '', undefined, this.heldBytes);
     this.count(outcome.replayed ? 'replayed' : 'executed', '');
     const { clock, telemetry } = this.context;
     telemetry.observe('command_millis', clock.monotonicMillis() - this.beganMillis, {
@@ -246,7 +253,7 @@ class Answer {
 
   fail(cause: unknown): void {
     const error = toClientError(cause);
-    this.admission.endCommand(this.command.caller ?? '', error);
+    this.admission.endCommand(this.command.caller ?? '', error, this.heldBytes);
     this.count('failed', error instanceof OperatingError ? error.code : 'internal');
     this.reject(error);
   }

@@ -344,7 +344,7 @@ describe('an overloaded region', () => {
     expect(overHttps.body.code).toBe('overloaded');
     release();
     await vi.waitFor(
-      () => expect(admission.inProgress).toEqual({ requests: 0, bytes: 0, commands: 0 }),
+      () => expect(admission.inProgress).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 }),
       apiServerStartMillisMax,
     );
   });

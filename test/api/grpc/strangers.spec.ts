@@ -43,7 +43,7 @@ const inProgress = () => apiServers.at('us').process.admission.inProgress;
 beforeEach(() => void (raw = new RawGrpcClient(address)));
 afterEach(async () => {
   raw.close();
-  await expect.poll(inProgress).toEqual({ requests: 0, bytes: 0, commands: 0 });
+  await expect.poll(inProgress).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 });
 });
 
 const write = () => client.call('changeEntity', change, headersOf('write'));

@@ -76,7 +76,10 @@ function begin(
 
 afterEach(async () => {
   for (const { socket } of unfinished.splice(0)) socket.destroy();
-  await vi.waitFor(() => expect(inProgress()).toEqual({ requests: 0, bytes: 0, commands: 0 }), waitMillisMax);
+  await vi.waitFor(
+    () => expect(inProgress()).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 }),
+    waitMillisMax,
+  );
 });
 
 const statusesOf = (requests: readonly UnfinishedRequest[]): readonly string[] =>
@@ -90,7 +93,7 @@ describe('a request whose body has not arrived', () => {
   ] as const)('%s is refused at once', async (_what, client, url, status) => {
     const requests = Array.from({ length: 2 * requestsMax }, () => begin(client, url, bodyBytesMax));
     await vi.waitFor(() => expect(new Set(statusesOf(requests))).toEqual(new Set([status])), waitMillisMax);
-    expect(inProgress()).toEqual({ requests: 0, bytes: 0, commands: 0 });
+    expect(inProgress()).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 });
   });
 
   it('takes no memory from others', async () => {

@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { limits as kafkaLimits } from '@atoll/adapters/kafka/settings.js';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
-import { shardsDefault } from '@atoll/core/events/sharding.js';
-import { limitsDefault } from '@atoll/engine/ports/limits.js';
+import { heapBytesDefault } from '@atoll/engine/ports/limits.js';
+import { memoryPerHeapByte } from '@atoll/region/config/settings.js';
 import { measure, none, type Benchmark } from '../benchmark.js';
 import { lateGenerators } from '../load/loops.js';
 import { linksOf, regionSettings, startGenerator, startRegion } from '../region/regions.js';
@@ -36,7 +35,7 @@ export const overloadBenchmark: Benchmark = {
     if (near === undefined || far === undefined || nearSettings === undefined)
       throw new Error('the benchmark needs two regions');
     const generator = await startGenerator(context, nearSettings);
-    const memoryMax = memoryBudget((await near.usage()).residentBytes, places.length);
+    const memoryMax = heapBytesDefault * memoryPerHeapByte;
 
     const run = async (name: string) => {
       context.progress(`${Math.round(perSecond)} writes/s for ${seconds} s, ${name}`);
@@ -103,7 +102,7 @@ export const overloadBenchmark: Benchmark = {
         })),
         {
           what: 'highest resident memory',
-          target: `<= ${(memoryMax / mebibyte).toFixed(0)} MiB: idle plus configured limits`,
+          target: `<= ${(memoryMax / mebibyte).toFixed(0)} MiB: the default memory of a process`,
           measured: `${(highest / mebibyte).toFixed(0)} MiB`,
           reached: highest <= memoryMax,
         },
@@ -119,19 +118,3 @@ export const overloadBenchmark: Benchmark = {
     };
   },
 };
-
-/** Bytes that a region process may use: those of the idle process, and what its limits allow it to hold. */
-function memoryBudget(idleBytes: number, regions: number): number {
-  return (
-    idleBytes +
-    limitsDefault.requestBytesMax +
-    limitsDefault.commandQueueBytesMax +
-    limitsDefault.cacheBytesMax +
-    limitsDefault.bufferedEventsBytesMax +
-    limitsDefault.applyQueueBytesMax +
-    limitsDefault.reorderBufferBytesMax +
-    limitsDefault.publishRingBytesMax * shardsDefault +
-    limitsDefault.feedRingBytesMax * shardsDefault * regions +
-    kafkaLimits.bufferedBytesMax
-  );
-}

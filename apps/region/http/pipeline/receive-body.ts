@@ -2,6 +2,9 @@ import type { IncomingMessage } from 'node:http';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ApiRequest } from './request.js';
 
+/** Memory of a part besides its content. A client can send each byte as a part of its own. */
+const partBytes = 200;
+
 /**
  * Reads the body of a request. Admission control counts each part when it arrives: a body that is only announced takes no
  * memory, so it must not keep others out.
@@ -27,7 +30,7 @@ export function receiveBody(
       try {
         bytes += part.length;
         if (bytes > bodyLimit) throw tooLarge();
-        ticket?.addBytes(part.length);
+        ticket?.addBytes(part.length + (parts.length > 0 ? partBytes : 0));
         parts.push(part);
       } catch (error) {
         // Discards the rest. Clients that are still sending would not read the response if the connection was closed.
@@ -35,12 +38,14 @@ export function receiveBody(
         reject(error as OperatingError);
       }
     };
-    payload
-      .on('data', receive)
-      .once('error', fail)
-      .once('end', () => resolve(parts.length === 1 ? parts[0]! : Buffer.concat(parts, bytes)))
-      .once('close', () => {
-        if (!payload.readableEnded) fail();
-      });
+    const close = (): void => {
+      if (!payload.readableEnded) fail();
+    };
+    const end = (): void => {
+      // The listeners would keep the parts and the body in memory until the response.
+      payload.off('data', receive).off('error', fail).off('close', close);
+      resolve(parts.length === 1 ? parts[0]! : Buffer.concat(parts, bytes));
+    };
+    payload.on('data', receive).once('error', fail).once('end', end).once('close', close);
   });
 }

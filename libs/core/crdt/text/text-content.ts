@@ -42,6 +42,10 @@ interface CachedChecks {
  */
 const pendingUpdatesMax = 512;
 
+/** Memory of an empty yjs document, and of one of its items without the characters. */
+const documentBytes = 3_500;
+const itemBytes = 400;
+
 /**
  * The content of a document as an immutable value: its stored bytes and the updates since.
  *
@@ -77,6 +81,13 @@ export class TextContent {
   /** The whole document as one yjs update (version 1). */
   get bytes(): Uint8Array {
     return (this.#bytes ??= encodeStateAsUpdate(this.document));
+  }
+
+  /** Estimate of its memory with the document, the text and the bytes, which each read or write creates. */
+  get memoryBytes(): number {
+    let items = 0;
+    for (const { length } of this.document.store.clients.values()) items += length;
+    return documentBytes + items * itemBytes + 2 * this.#stored.length + 2 * this.text.length;
   }
 
   /** The cache entry for this value and an update. */

@@ -1,0 +1,71 @@
+import { getHeapStatistics } from 'node:v8';
+import { heapBytesDefault, heapBytesMin, limitsFor, type Limits } from '@atoll/engine/ports/limits.js';
+import { memoryPerHeapByte, SettingsError, type Settings } from './settings.js';
+
+const mebibyte = 1024 * 1024;
+
+/** What limits the memory of a process from outside, in bytes. */
+export interface MemoryBounds {
+  /** `Infinity` if there is no limit. */
+  readonly containerBytes: number;
+  /** The limit of V8 on objects that live long. */
+  readonly heapLimitBytes: number;
+}
+
+/**
+ * The heap from which all limits follow: half of the memory of the process, and at most what V8 allows.
+ *
+ * @throws SettingsError if it is too small
+ */
+export function heapBytesOf(
+  { memoryMebibytes }: Pick<Settings, 'memoryMebibytes'>,
+  { containerBytes, heapLimitBytes }: MemoryBounds,
+): number {
+  const given = Math.min((memoryMebibytes ?? Infinity) * mebibyte, containerBytes);
+  const heapBytes = Number.isFinite(given) ? given / memoryPerHeapByte : heapBytesDefault;
+  const least = heapBytesMin / mebibyte;
+  if (heapBytes < heapBytesMin)
+    throw new SettingsError(
+      `the container has ${Math.floor(given / mebibyte)} MiB of memory, but a region needs at least ${least * memoryPerHeapByte}; raise its limit`,
+    );
+  if (heapLimitBytes < heapBytesMin)
+    throw new SettingsError(
+      `the heap of Node is limited to ${Math.floor(heapLimitBytes / mebibyte)} MiB, but a region needs at least ${least}; raise --max-old-space-size`,
+    );
+  return Math.min(heapBytes, heapLimitBytes);
+}
+
+export function memoryBounds(): MemoryBounds {
+  const constrained = process.constrainedMemory();
+  // V8 reports the sum of both generations, and the young one can have 192 MiB. Of several options, the last one counts.
+  const options = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
+  const oldSpace = [...options.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1];
+  return {
+    // Without a limit, Node returns 0 or about 2^64.
+    containerBytes: constrained > 0 && Number.isSafeInteger(constrained) ? constrained : Infinity,
+    heapLimitBytes: Math.min(getHeapStatistics().heap_size_limit, (Number(oldSpace) || Infinity) * mebibyte),
+  };
+}
+
+/** The limits of this process. @throws SettingsError if it has too little memory */
+export function limitsOf(settings: Settings): Limits {
+  const limits = limitsFor({ heapBytes: heapBytesOf(settings, memoryBounds()), shards: settings.shards });
+  return settings.kafkaRecords === 'events' ? { ...limits, recordEventsMax: 1 } : limits;
+}
+
+/**
+ * Options of Node that keep the garbage within `ATOLL_MEMORY_MEBIBYTES` too; none if the process needs no others. V8 knows the limit
+ * of a container, but not this setting, and lets a heap grow to four times its live objects while it has room.
+ *
+ * @throws SettingsError if the process has too little memory
+ */
+export function heapOptions(
+  settings: Pick<Settings, 'memoryMebibytes'>,
+  bounds: MemoryBounds,
+): readonly string[] {
+  const heapMebibytes = Math.ceil(heapBytesOf(settings, bounds) / mebibyte);
+  if (settings.memoryMebibytes === undefined || bounds.heapLimitBytes <= heapMebibytes * mebibyte) return [];
+  // The young generation has three such spaces: a tenth of the heap together.
+  const semiSpaceMebibytes = Math.min(64, 2 ** Math.floor(Math.log2(heapMebibytes / 32)));
+  return [`--max-old-space-size=${heapMebibytes}`, `--max-semi-space-size=${semiSpaceMebibytes}`];
+}

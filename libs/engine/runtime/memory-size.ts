@@ -1,0 +1,137 @@
+/**
+ * Estimates of the memory that values take in V8 on a 64-bit machine, in bytes. Limits count these, not encoded sizes: a decoded
+ * event takes three times its stored size, and `[{},{}]` twenty times. test/memory compares them with the real memory (INV-15).
+ */
+import { TextContent } from '@atoll/core/crdt/text/text-content.js';
+import type { Event, StoredEvent } from '@atoll/core/events/event.js';
+
+const wordBytes = 8;
+const stringBytes = 20;
+const boxedNumberBytes = 16;
+const arrayBytes = 48;
+const objectBytes = 24;
+/** V8 gives an object without properties room for four. */
+const emptyObjectBytes = 56;
+const mapBytes = 72;
+/** A `Map` has a power of two of places, and at least four. */
+const mapPlaceBytes = 28;
+/** An entry of a large `Map`, on average. */
+export const mapEntryBytes = 1.5 * mapPlaceBytes;
+/** A typed array and its `ArrayBuffer`, without the content. */
+const typedArrayBytes = 200;
+/** A property whose name is data, such as an id, needs a hidden class or a place in a hash table. */
+const dataPropertyBytes = 72;
+/** Names of properties in code are shorter. All objects share them. */
+const sharedNameLengthMax = 20;
+/** With more properties, an object is a hash table. */
+const fastPropertiesMax = 128;
+
+const twoByteUnit = /[^\u0000-\u00ff]/;
+
+/** One character beyond Latin-1 doubles the size of a string. The search also joins a concatenated string, which frees its parts. */
+export function memoryOfText(text: string): number {
+  const { length } = text;
+  return stringBytes + (length > 12 && twoByteUnit.test(text) ? 2 * length : length);
+}
+
+/** Of a tree of objects, arrays, maps and sets. What is reachable twice counts twice. */
+export function memoryOf(value: unknown): number {
+  if (typeof value === 'string') return memoryOfText(value);
+  if (typeof value === 'number') return (value | 0) === value ? 0 : boxedNumberBytes;
+  if (typeof value === 'bigint') return boxedNumberBytes + wordBytes;
+  if (typeof value !== 'object' || value === null) return 0;
+  if (Array.isArray(value)) {
+    let bytes = arrayBytes + wordBytes * value.length;
+    for (const item of value) bytes += memoryOf(item);
+    return bytes;
+  }
+  if (value instanceof Map || value instanceof Set) {
+    let bytes = memoryOfTable(value.size);
+    for (const key of value.keys()) bytes += memoryOf(key);
+    if (value instanceof Map) for (const item of value.values()) bytes += memoryOf(item);
+    return bytes;
+  }
+  if (value instanceof Uint8Array) return typedArrayBytes + value.length;
+  if (value instanceof TextContent) return value.memoryBytes;
+  return memoryOfObject(value as Readonly<Record<string, unknown>>);
+}
+
+function memoryOfTable(size: number): number {
+  return mapBytes + mapPlaceBytes * (size <= 4 ? 4 : 2 ** (32 - Math.clz32(size - 1)));
+}
+
+function memoryOfObject(object: Readonly<Record<string, unknown>>): number {
+  let bytes = objectBytes;
+  let count = 0;
+  for (const name in object) {
+    count += 1;
+    const isData = count > fastPropertiesMax || name.length > sharedNameLengthMax || endsWithDigit(name);
+    bytes += memoryOf(object[name]) + (isData ? dataPropertyBytes + memoryOfText(name) : wordBytes);
+  }
+  return count === 0 ? emptyObjectBytes : bytes;
+}
+
+function endsWithDigit(name: string): boolean {
+  const last = name.charCodeAt(name.length - 1);
+  return last >= 0x30 && last <= 0x39;
+}
+
+/** The parts of an event that hardly vary: dot, time, hashes, and the objects around the others. */
+const eventBytes = 600;
+const changeBytes = 56;
+
+/** Faster than `memoryOf`, because each event is counted several times. */
+export function memoryOfEvent(event: Event): number {
+  const { entity, mutation, context, changes, description, observed, unread, dependencies, resolves } = event;
+  let bytes = eventBytes + memoryOfText(entity.id) + mutation.id.length + memoryOfTable(context.size);
+  for (const { change } of changes) bytes += changeBytes + memoryOf(change);
+  bytes += memoryOf(description) + memoryOf(observed) + memoryOf(unread) + memoryOf(dependencies);
+  return bytes + memoryOf(resolves) + memoryOf(event.trace) + memoryOf(event.note);
+}
+
+export function memoryOfEvents(events: readonly Event[]): number {
+  let bytes = 0;
+  for (const event of events) bytes += memoryOfEvent(event);
+  return bytes;
+}
+
+/** A `StoredEvent` with its hash and its view of the bytes, and its place in a queue. */
+const storedEventBytes = 260;
+
+/**
+ * The memory of the stored events that one queue or buffer holds.
+ *
+ * The bytes of an event are a view of a larger buffer, such as a Kafka record. One view keeps all of it in memory, so each buffer
+ * counts once, and whole.
+ */
+export class StoredEventMemory {
+  private readonly views = new Map<ArrayBufferLike, number>();
+  private total = 0;
+
+  get bytes(): number {
+    return this.total;
+  }
+
+  add(stored: StoredEvent): void {
+    this.count(stored, 1);
+  }
+
+  /** Only for an event that was added. */
+  remove(stored: StoredEvent): void {
+    this.count(stored, -1);
+  }
+
+  private count({ event, bytes, proof }: StoredEvent, change: 1 | -1): void {
+    this.total += change * (storedEventBytes + memoryOfEvent(event));
+    this.countView(bytes, change);
+    if (proof) this.countView(proof, change);
+  }
+
+  private countView({ buffer }: Uint8Array, change: 1 | -1): void {
+    const before = this.views.get(buffer) ?? 0;
+    const after = before + change;
+    if (after === 0) this.views.delete(buffer);
+    else this.views.set(buffer, after);
+    if (before === 0 || after === 0) this.total += change * (typedArrayBytes + buffer.byteLength);
+  }
+}
