@@ -1,4 +1,5 @@
 import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
+import type { StoredEvent } from '@atoll/core/events/event.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import type { UnappliedRow } from '../ports/event-log.js';
 import { causeOf } from '../ports/pending-rows.js';
@@ -48,6 +49,13 @@ export class DependencyWatch {
       for (const shard of [...state.unapplied.dependencyShards()]) this.replayCovered(shard);
     this.replayCovered(state.shard);
     this.startPolling();
+  }
+
+  /** A commit has stored these events of other regions. With the last one of a stream, it is known which events wait in vain. */
+  received(state: ShardState, events: readonly StoredEvent[]): void {
+    const { lastSeqs } = state.actors;
+    if (lastSeqs.size > 0 && events.some(({ event: { dot } }) => lastSeqs.get(dot.actor) === dot.seq))
+      this.streamsEnded(state);
   }
 
   /** It is known now where further streams of the shard end. */
@@ -109,9 +117,8 @@ export class DependencyWatch {
   }
 }
 
-/** Whether the event belongs to a stream that has ended, and will not arrive any more: it is lost, or stored and perhaps discarded. */
+/** Whether the event belongs to a stream that has ended, and nothing more arrives for it: it is lost, or the whole stream is stored. */
 function isFinal({ actors: { lastSeqs }, cursors }: ShardState, dot: Dot): boolean {
-  return (
-    isLost(lastSeqs, dot) || (lastSeqs.has(dot.actor) && dot.seq <= (cursors.get(dot.actor)?.stored ?? 0))
-  );
+  const last = lastSeqs.get(dot.actor);
+  return last !== undefined && (isLost(lastSeqs, dot) || (cursors.get(dot.actor)?.stored ?? 0) >= last);
 }

@@ -219,10 +219,26 @@ export class EventApplier {
     if (lastSeqs.size === 0 || event.epoch !== undefined || !isCommitted) return false;
     return this.groupOf(event).some(({ entity, context }) => {
       const dot = firstMissing({ wanted: context, have: entities.of(entity).seen });
-      if (!dot || !lastSeqs.has(dot.actor)) return false;
-      const isDiscarded = dot.seq <= committedSeq(dot.actor) && !this.unapplied.has({ dot, entity });
-      return isDiscarded || isLost(lastSeqs, dot);
+      const last = dot && lastSeqs.get(dot.actor);
+      if (!dot || last === undefined) return false;
+      return isLost(lastSeqs, dot) || (committedSeq(dot.actor) >= last && !this.mayStillCover(entity, dot));
     });
+  }
+
+  /**
+   * Whether an unapplied event of the entity would bring its version up to a dot. Usually that is the event with this dot. After a
+   * fork, a context can name the number of an event in the other branch, which a later event covers. Every region has to wait for
+   * that one, because some have applied it before they knew that the stream ends.
+   *
+   * @throws Missing
+   */
+  private mayStillCover(entity: EntityRef, wanted: Dot): boolean {
+    const later = this.unapplied
+      .rowsOf(entityKey(entity))
+      .flatMap(({ dot }) => (dot.actor === wanted.actor && dot.seq >= wanted.seq ? [dot] : []));
+    const [first] = later.sort((a, b) => a.seq - b.seq);
+    if (!first) return false;
+    return first.seq === wanted.seq || !includes(this.parts.storedEvent(first).context, wanted);
   }
 
   /** Discards an unapplied event, and the rest of its group. @returns the event @throws Missing */

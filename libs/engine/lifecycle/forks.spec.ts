@@ -6,6 +6,8 @@ import { like, likesIn, removeIn, snapshotOf } from '@atoll/simulation/world-ste
 
 const regions = ['us', 'eu', 'ap'];
 const seats = strongType('seats', { fields: { count: { policy: counter() } } });
+/** A region that is rebuilt gets each stream in several parts. */
+const limits = { fetchEventsMax: 2, recordEventsMax: 1, publishRequestEventsMax: 2 };
 const withSeats = new Map([...likes, ['seats', seats]]);
 
 async function book(world: MemoryWorld, region: string, count: number): Promise<void> {
@@ -112,7 +114,7 @@ async function expectEqualRegions(world: MemoryWorld): Promise<void> {
 }
 
 async function started(types = likes): Promise<MemoryWorld> {
-  const world = await MemoryWorld.started({ regions, types, shards: 1, hasGuards: true });
+  const world = await MemoryWorld.started({ regions, types, shards: 1, hasGuards: true, limits });
   await like(world, 'eu');
   return world;
 }
@@ -148,10 +150,13 @@ it.each(['ap', 'us'])(
       await world.clock.advance(500);
       await likeEach(world, region, 'abc');
     };
-    // The same number names an event of another entity in each branch. Long streams are fetched in several parts.
+    // The same number names an event of another entity in each branch.
     const filler = 'z'.repeat(8);
     await fork(world, { lost: () => write('us', `ab${filler}c`), second: () => write('ap', `ca${filler}b`) });
     await followRunbook(world, givenUp);
+    await expectEqualRegions(world);
+    // This database knows where the streams end before it has their events.
+    await rebuild(world, 'eu');
     await expectEqualRegions(world);
   },
 );

@@ -77,6 +77,7 @@ export class ShardLifecycle implements ShardListener {
     this.parts.publisher.committed(state, own);
     this.parts.followedEvents.committed(state.shard, [...own, ...received]);
     this.parts.dependencies.committed(state, unapplied);
+    this.parts.dependencies.received(state, received);
     this.parts.expiry.committed(own);
     this.parts.transfers.received(state.shard, received);
     for (const ack of acksOf(state.shard, received)) this.context.peers.sendAck(regionOf(ack.actor), ack);

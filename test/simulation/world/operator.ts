@@ -1,7 +1,7 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import type { MemberChange } from '@atoll/core/consensus/membership.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { JoinStatement, ServiceStatus, TypeMove } from '@atoll/engine/ports/service.js';
+import type { Fork, JoinStatement, ServiceStatus, TypeMove } from '@atoll/engine/ports/service.js';
 import type { OperatorStep } from '@atoll/engine/ports/unfinished-operation.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
@@ -163,7 +163,9 @@ export class Operator {
     }
     for (const process of processes) {
       const status = await this.statusOf(process);
-      const [finding] = status ? [...status.operations, ...status.stoppedStreams] : ['no status'];
+      const [finding] = status
+        ? [...status.operations, ...status.stoppedStreams, ...(await this.forksOf(process))]
+        : ['no status'];
       if (finding !== undefined) return `${process.id} reports ${JSON.stringify(finding)}`;
     }
     return undefined;
@@ -190,6 +192,9 @@ export class Operator {
     const { operations = [], stoppedStreams = [] } = (await this.statusOf(process)) ?? {};
     const fork = stoppedStreams.find(({ reason }) => reason === 'fork');
     if (fork && process.life.isAlive) return this.endFork(regionOf(fork.dot.actor));
+    const [found] = await this.forksOf(process);
+    if (found && process.life.isAlive && !this.isEndingFork)
+      return found.kind === 'other-event' ? this.endFork(regionOf(found.dot.actor)) : this.rebuild(region);
     if (operations.length === 0) return;
     const { operation, subject, forward, back } = random.pick(operations);
     if (this.givenUp.has(subject)) return;
@@ -235,6 +240,14 @@ export class Operator {
       statusMillisMax,
     );
     return status instanceof OperatingError ? undefined : status;
+  }
+
+  private async forksOf(process: SimProcess): Promise<readonly Fork[]> {
+    const forks = await this.world.respond(
+      process.call(() => process.service.forks()),
+      statusMillisMax,
+    );
+    return forks === undefined || forks instanceof OperatingError ? [] : forks;
   }
 
   /** Runbook "The volume of a Postgres is restored from a snapshot". */
