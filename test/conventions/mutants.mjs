@@ -373,7 +373,7 @@ export const mutants = [
   {
     rule: '§1',
     name: 'the cache outlives the loss of its shard',
-    file: 'libs/engine/region/shard-lifecycle.ts',
+    file: 'libs/engine/region/shard-subscribers.ts',
     find: 'this.parts.cache.lost(shard);',
     replace: '',
     spec: 'libs/engine/reads/paused-process.spec.ts',

@@ -93,7 +93,7 @@ export class Executor {
   }
 
   /**
-   * Decides a batch, commits it, and then applies it: to the state in memory, to the components that `ShardLifecycle` lists,
+   * Decides a batch, commits it, and then applies it: to the state in memory, to the components that `ShardSubscribers` lists,
    * and last to the clients, who are answered (INV-2).
    *
    * @param mayLink whether events may be applied together with their dependencies. If that fails because of one shard, each is

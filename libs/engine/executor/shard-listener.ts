@@ -14,7 +14,7 @@ export interface CommittedBatch {
   readonly isStrongLogChanged: boolean;
 }
 
-/** Notified by `Ownership` and `Executor`. `ShardLifecycle` implements it. */
+/** Notified by `Ownership` and `Executor`. `ShardSubscribers` implements it. */
 export interface ShardListener {
   /** This process owns the shard, and has read its state. No batch was decided for it yet. */
   acquired(state: ShardState, image: ShardImage): void;

@@ -32,7 +32,7 @@ import { buildShardMemory } from '../shard/build-shard-memory.js';
 import { buildWrites } from '../writes/build-writes.js';
 import { validateForwarded } from '../writes/validate-command.js';
 import { OperationsReader } from './operations-reader.js';
-import { ShardLifecycle } from './shard-lifecycle.js';
+import { ShardSubscribers } from './shard-subscribers.js';
 import { StatusReader } from './status-reader.js';
 
 export type Components = ReturnType<typeof buildComponents>;
@@ -48,7 +48,7 @@ export interface ProcessListener {
 /**
  * Builds the components of one process, each from components above it. Nothing runs before `RegionProcess.start`.
  *
- * Where an event concerns several components, the subscribers are listed in one place: `ShardLifecycle` for shards, and this
+ * Where an event concerns several components, the subscribers are listed in one place: `ShardSubscribers` for shards, and this
  * function for the rest.
  */
 export function buildComponents(ports: RegionPorts, config: RegionProcessConfig, listener: ProcessListener) {
@@ -175,8 +175,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     admission: writes.admission,
   });
 
-  // The executor commits what the components above have queued, and notifies them through `ShardLifecycle`.
-  const subscribers = new ShardLifecycle(context, {
+  // The executor commits what the components above have queued, and notifies them through `ShardSubscribers`.
+  const subscribers = new ShardSubscribers(context, {
     workQueue,
     cache: memory.cache,
     bufferedEvents: memory.bufferedEvents,

@@ -67,7 +67,7 @@ export class Receiver {
    *
    * This function authenticates the record (INV-14), drops events that have arrived before, and queues the others in the
    * order of their stream. What is dropped by a full buffer is fetched later, never skipped (INV-3). Then
-   * `Executor.runBatch` applies the queued events and commits them, and `ShardLifecycle.committed` sends the acks and
+   * `Executor.runBatch` applies the queued events and commits them, and `ShardSubscribers.committed` sends the acks and
    * notifies those who wait.
    *
    * Resolves when there is room for more.

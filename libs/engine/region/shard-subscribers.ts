@@ -25,7 +25,7 @@ import type { EntityCache } from '../shard/entity-cache.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
-export interface ShardLifecycleParts {
+export interface ShardSubscribersParts {
   readonly workQueue: WorkQueue;
   readonly cache: EntityCache;
   readonly checkpoints: EntityCheckpoints;
@@ -50,10 +50,10 @@ export interface ShardLifecycleParts {
  * What happens in this process when it takes a shard over, commits to it, or loses it: every component that has to know,
  * in this order.
  */
-export class ShardLifecycle implements ShardListener {
+export class ShardSubscribers implements ShardListener {
   constructor(
     private readonly context: RegionContext,
-    private readonly parts: ShardLifecycleParts,
+    private readonly parts: ShardSubscribersParts,
   ) {}
 
   acquired(state: ShardState, image: ShardImage): void {
