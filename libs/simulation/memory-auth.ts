@@ -25,20 +25,20 @@ export const testHashing: Hashing = {
 
 /** Stands for signatures in tests: the key of each region is derived from its name. */
 export function testAuth(region: string): RecordAuth {
-  const signature = (member: string, bytes: Uint8Array): Buffer =>
-    hash('sha512', Buffer.concat([Buffer.from(`key of ${member}`), bytes]), 'buffer');
+  const signature = (region: string, bytes: Uint8Array): Buffer =>
+    hash('sha512', Buffer.concat([Buffer.from(`key of ${region}`), bytes]), 'buffer');
   return {
     sign: (bytes) => signature(region, bytes),
-    verify: (member, bytes, given) => signature(member, bytes).equals(given),
+    verify: (region, bytes, given) => signature(region, bytes).equals(given),
   };
 }
 
 /** Stands for the MACs of session tokens in tests. */
 export function testTokenAuth(region: string): TokenAuth {
-  const mac = (member: string, text: string): string =>
-    hash('sha256', `key of ${member}${text}`, 'base64url');
+  const mac = (region: string, text: string): string =>
+    hash('sha256', `key of ${region}${text}`, 'base64url');
   return {
     sign: (text) => mac(region, text),
-    verify: (member, text, given) => mac(member, text) === given,
+    verify: (region, text, given) => mac(region, text) === given,
   };
 }

@@ -248,7 +248,7 @@ export class MemoryWorld {
       processId: `${region}-${place}`,
       address,
       types,
-      members: this.network.regions,
+      allRegions: this.network.regions,
       ...(this.options.strongMembers && { strongMembers: this.options.strongMembers }),
       preferredLeader: this.options.preferredLeader,
       protocol: protocols?.get(name) ?? protocols?.get(region),

@@ -22,7 +22,7 @@ export function regionContext(given: Partial<RegionContext>): RegionContext {
     auth: testAuth('eu'),
     hashing: testHashing,
     userTypes: new Map(),
-    ...(given.members && { origins: given.members }),
+    ...(given.allRegions && { origins: given.allRegions }),
     ...given,
   };
   return context as RegionContext;

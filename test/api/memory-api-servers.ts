@@ -204,7 +204,7 @@ export class MemoryApiServers {
       processId: `${region}-1`,
       address: `${region}:1`,
       types,
-      members: this.regions,
+      allRegions: this.regions,
       limits: { ...limitsDefault, ...this.limits },
       timing: timingDefault,
     };

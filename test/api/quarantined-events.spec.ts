@@ -37,7 +37,7 @@ describe('one quarantined event', () => {
       service: world.region(region),
       types,
       region,
-      members: ['us', 'eu'],
+      allRegions: ['us', 'eu'],
       quantiles: () => Promise.resolve([]),
       recentLag: () => [],
       report: () => undefined,

@@ -24,7 +24,7 @@ it('a request signs one session token, however many entities it reads or changes
     service: world.region('us'),
     types: likes,
     region: 'us',
-    members: ['us', 'eu'],
+    allRegions: ['us', 'eu'],
     quantiles: () => Promise.resolve([]),
     recentLag: () => [],
     report: () => undefined,

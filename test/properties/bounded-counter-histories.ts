@@ -322,7 +322,7 @@ class HistoryRun {
     const cluster = {
       isStable: (one: Dot) => includes(stable, one),
       isOriginRegion: originOf(mutation)?.region === regionOf(region.actor),
-      members: regionNames,
+      allRegions: regionNames,
       // The bounds do not depend on leases, which only protect acknowledged changes from being discarded.
       hasRecentMajority: () => true,
       // Nor on removals. Stored logs can have revocations of regions that were not removed.

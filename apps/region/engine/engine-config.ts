@@ -13,14 +13,14 @@ export function engineConfigOf(
   types: EntityTypes,
   processId: string,
 ): RegionProcessConfig {
-  const members = [settings.region, ...settings.peers.keys()];
+  const allRegions = [settings.region, ...settings.peers.keys()];
   return {
     processId,
     address: settings.advertise,
     types,
-    members,
-    closedRegions: [...settings.publicKeys.keys()].filter((region) => !members.includes(region)),
-    strongMembers: strongMembersOf(settings, members),
+    allRegions,
+    closedRegions: [...settings.publicKeys.keys()].filter((region) => !allRegions.includes(region)),
+    strongMembers: strongMembersOf(settings, allRegions),
     preferredLeader: settings.preferredLeader,
     limits: limitsOf(settings),
     timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis },
@@ -28,8 +28,8 @@ export function engineConfigOf(
 }
 
 /** The first members of strong shards. All regions need the same setting. */
-function strongMembersOf({ strongMembers }: Settings, members: readonly string[]): Memberships {
-  if (!strongMembers) return firstMembership(members);
+function strongMembersOf({ strongMembers }: Settings, allRegions: readonly string[]): Memberships {
+  if (!strongMembers) return firstMembership(allRegions);
   const regions = [...strongMembers.keys()];
   return firstMembership(
     regions,

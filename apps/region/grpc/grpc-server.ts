@@ -114,7 +114,7 @@ export class GrpcServer {
       ...this.peerService,
       certificates: this.certificates,
       onUnauthenticated: (peer) =>
-        failures.record('peer', addressOfPeer(peer), 'the caller did not prove to be a member region'),
+        failures.record('peer', addressOfPeer(peer), 'the caller did not prove to be a configured region'),
       onRejected: (reason) => telemetry.log('warn', 'rejected a call from a peer', { reason }),
       onFailed: (call, error) => {
         telemetry.count('unexpected_errors_total', { during: 'message' });

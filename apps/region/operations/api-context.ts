@@ -14,7 +14,7 @@ export interface ApiContext {
   readonly types: EntityTypes;
   readonly region: string;
   /** All regions, including this one. */
-  readonly members: readonly string[];
+  readonly allRegions: readonly string[];
   /** Of the keys in use now. Absent: the process has none of the settings. */
   readonly keys?: () => readonly KeyFingerprints[];
   readonly quantiles: (name: HistogramName) => Promise<readonly Quantiles[]>;

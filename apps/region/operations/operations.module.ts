@@ -61,7 +61,7 @@ export class OperationsModule implements OnModuleDestroy {
 function apiOf(
   { region }: Settings,
   { process, join }: Region,
-  { members }: RegionProcessConfig,
+  { allRegions }: RegionProcessConfig,
   telemetry: PrometheusTelemetry,
   report: ReportError,
   audit: Audit,
@@ -72,7 +72,7 @@ function apiOf(
     join,
     types: process.types,
     region,
-    members,
+    allRegions,
     ...(keys && { keys }),
     quantiles: (name) => telemetry.quantiles(name),
     recentLag: telemetry.recentLag,

@@ -70,7 +70,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
       const standing = { state, step, waitsFor: [...waitsFor] };
       const ready = { ready: problem === undefined, problem: problem?.message ?? null, ...standing };
       const { actor, process, shards, owned, isolated, pending, quarantined } = status;
-      const members = [...context.members];
+      const members = [...context.allRegions];
       const own = { region, actor, process, members, shards, owned: [...owned] };
       const clock = { ...status.clock, disagreements: [...status.clock.disagreements] };
       const stoppedStreams = status.stoppedStreams.map(({ dot, shard, reason }) => ({

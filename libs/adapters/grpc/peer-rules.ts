@@ -14,13 +14,13 @@ export interface PeerRulesOptions {
   readonly calls: CallAuthenticator;
   /** Present if the server uses TLS. Then callers also need a certificate of their region. */
   readonly certificates?: TlsCertificates | undefined;
-  /** Called with the address of a caller that cannot prove to be a member. */
+  /** Called with the address of a caller that cannot prove to be a configured region. */
   readonly onUnauthenticated?: (peer: string) => void;
   /** Called with the reason for each other rejected call, for the log. */
   readonly onRejected?: (reason: string) => void;
 }
 
-/** Regions that may call a method: all members, only the region of this process, or only the others. */
+/** Regions that may call a method: all regions, only the region of this process, or only the others. */
 const allowedRegions: Readonly<Record<Method | StreamMethod, 'all' | 'own' | 'others'>> = {
   FetchEvents: 'all',
   GetCursors: 'all',
@@ -60,7 +60,7 @@ export function peerRules(options: PeerRulesOptions): ServiceRules {
       const call = calls.authenticate(path, metadata);
       if (typeof call === 'string') {
         if (call === 'unproven') onUnauthenticated?.(peer);
-        throw new OperatingError('unauthenticated', 'the caller did not prove to be a member region');
+        throw new OperatingError('unauthenticated', 'the caller did not prove to be a configured region');
       }
       const { caller } = call;
       const reject = (reason: string): never => {

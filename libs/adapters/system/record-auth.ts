@@ -54,7 +54,7 @@ function ed25519(key: KeyObject): KeyObject {
 }
 
 /**
- * The secret keys of each member region, including this one: at least 16 random bytes each. Every member has all of them. A
+ * The secret keys of each region, including this one: at least 16 random bytes each. Every region has all of them. A
  * region has one key, or two while it is replaced: the first one signs, both are accepted.
  */
 type PeerKeys = ReadonlyMap<string, readonly Uint8Array[]>;
@@ -71,23 +71,23 @@ const keyBytesMin = 16;
 const keptMax = 1_000;
 
 /**
- * Signs and verifies session tokens with HMAC-SHA256 and one key per member region. Every response has a token, and a MAC
+ * Signs and verifies session tokens with HMAC-SHA256 and one key per region. Every response has a token, and a MAC
  * costs a tenth of a signature.
  *
  * Most responses have the same token, because all regions have applied what their clients have seen. So recent MACs are kept.
  * Measured: making each of them again took a third of the time of a read, most of it for garbage collection.
  *
- * A MAC proves that a member issued the token. It does not prove which member, because all members have all keys.
+ * A MAC proves that a region issued the token. It does not prove which region, because all regions have all keys.
  *
  * @throws Error when this region has no key, or a key is shorter than 16 bytes
  */
 export function createTokenAuth(config: TokenAuthConfig): TokenAuth {
   const keys = new Map<string, readonly KeyObject[]>();
-  for (const [member, list] of config.keys) {
+  for (const [region, list] of config.keys) {
     if (list.some((key) => key.byteLength < keyBytesMin))
-      throw new Error(`the peer key of ${member} is shorter than ${keyBytesMin} bytes`);
+      throw new Error(`the peer key of ${region} is shorter than ${keyBytesMin} bytes`);
     keys.set(
-      member,
+      region,
       list.map((key) => createSecretKey(key)),
     );
   }
@@ -104,8 +104,8 @@ export function createTokenAuth(config: TokenAuthConfig): TokenAuth {
       kept.set(text, mac);
       return mac;
     },
-    verify: (member, text, mac) =>
-      (keys.get(member) ?? []).some((key) => isEqual(Buffer.from(mac), Buffer.from(macOf(key, text)))),
+    verify: (region, text, mac) =>
+      (keys.get(region) ?? []).some((key) => isEqual(Buffer.from(mac), Buffer.from(macOf(key, text)))),
   };
 }
 

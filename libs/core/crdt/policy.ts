@@ -87,15 +87,15 @@ export interface ClusterView {
   readonly isStable: ReadContext['isStable'];
   /** True in the region that the mutation id names as its origin. Its event of the command is always the canonical one. */
   readonly isOriginRegion: boolean;
-  /** The current actor of another region; `unknown` before its first heartbeat, `undefined` if it is no member. */
+  /** The current actor of another region; `unknown` before its first heartbeat, `undefined` if it is not configured. */
   readonly actorOf: (region: string) => Actor | 'unknown' | undefined;
   /** True if an operator has removed the region, and this one has applied all events that are left of it (PROTOCOL §9). */
   readonly isRemoved: (region: string) => boolean;
   /** The names of all regions. */
-  readonly members: readonly string[];
+  readonly allRegions: readonly string[];
   /**
-   * True if the region knows which events a majority of the members had created in the shard at a time at most
-   * `leaseMillis` ago. It counts itself, and none of the members in `without`.
+   * True if the region knows which events a majority of the regions had created in the shard at a time at most
+   * `leaseMillis` ago. It counts itself, and none of the regions in `without`.
    */
   readonly hasRecentMajority: (leaseMillis: number, without: readonly string[]) => boolean;
 }
@@ -106,7 +106,7 @@ export const noClusterView: ClusterView = {
   isOriginRegion: true,
   actorOf: () => undefined,
   isRemoved: () => false,
-  members: [],
+  allRegions: [],
   hasRecentMajority: () => false,
 };
 

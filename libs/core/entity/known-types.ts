@@ -10,7 +10,7 @@ import { joinPolicies, type FieldDescription, type TypeDescription } from './typ
 export interface Declarations {
   /** As far as they are known. */
   readonly declaredIn: (field: string) => readonly string[];
-  readonly isMember: (region: string) => boolean;
+  readonly isConfigured: (region: string) => boolean;
 }
 
 /**
@@ -22,12 +22,12 @@ export interface Declarations {
 export function withDescription(
   declared: EntityType | undefined,
   description: TypeDescription,
-  { declaredIn, isMember }: Declarations,
+  { declaredIn, isConfigured }: Declarations,
 ): EntityType {
   const { name, schemaVersion, onDelete, consistency, partitionBy } = declared ?? description;
   const fields = new Map(declared?.fields);
   for (const [field, described] of Object.entries(description.fields)) {
-    const applied = fieldOf(fields.get(field), described, declaredIn(field), isMember);
+    const applied = fieldOf(fields.get(field), described, declaredIn(field), isConfigured);
     if (applied) fields.set(field, applied);
   }
   const whole = { name, schemaVersion, onDelete, consistency, fields };
@@ -43,7 +43,7 @@ export function withDescriptions(
     description.name,
     withDescription(declared.get(description.name), description, {
       declaredIn: () => [],
-      isMember: () => true,
+      isConfigured: () => true,
     }),
   ]);
   return new Map([...declared, ...known]);
@@ -54,13 +54,13 @@ function fieldOf(
   declared: Field | undefined,
   described: FieldDescription,
   declaredIn: readonly string[],
-  isMember: Declarations['isMember'],
+  isConfigured: Declarations['isConfigured'],
 ): Field | undefined {
   const { fallback, revision } = described;
   const own = declared && policyWithStatuses(declared.policy, described.policy);
   const policy = own ?? policyFromDescription(described.policy);
   if (!policy) return declared && { ...declared, ...(declaredIn.length > 0 && { disputedWith: declaredIn }) };
-  const disputedWith = own ? Object.keys(described.others ?? {}).filter(isMember) : declaredIn;
+  const disputedWith = own ? Object.keys(described.others ?? {}).filter(isConfigured) : declaredIn;
   return {
     ...(own ? declared : { ...(fallback !== null && { fallback }), declaredIn }),
     policy: revision === undefined ? policy : replacing(policy),

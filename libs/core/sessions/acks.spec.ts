@@ -4,8 +4,8 @@ import { countedRegions, majorityOf, othersNeeded, parseAcks } from './acks.js';
 describe('acks', () => {
   it('include the origin in every majority', () => {
     expect([1, 2, 3, 4, 5].map(majorityOf)).toEqual([1, 2, 2, 3, 3]);
-    expect([1, 2, 3, 4, 5].map((members) => othersNeeded('majority', members))).toEqual([0, 1, 1, 2, 2]);
-    expect([1, 3, 5].map((members) => othersNeeded('all', members))).toEqual([0, 2, 4]);
+    expect([1, 2, 3, 4, 5].map((count) => othersNeeded('majority', count))).toEqual([0, 1, 1, 2, 2]);
+    expect([1, 3, 5].map((count) => othersNeeded('all', count))).toEqual([0, 2, 4]);
     expect(othersNeeded('local', 5)).toBe(0);
   });
 
@@ -14,9 +14,9 @@ describe('acks', () => {
     expect(othersNeeded('1', 2)).toBe(1);
   });
 
-  it('count each member once, except the origin', () => {
+  it('count each region once, except the origin', () => {
     const counted = countedRegions(['eu', 'us', 'eu', 'ap', 'moon'], {
-      members: ['us', 'eu', 'ap'],
+      allRegions: ['us', 'eu', 'ap'],
       except: 'us',
     });
     expect(counted).toEqual(['ap', 'eu']);

@@ -5,22 +5,22 @@ export function parseAcks(text: string): Acks | undefined {
   return text === 'local' || text === '1' || text === 'majority' || text === 'all' ? text : undefined;
 }
 
-/** Size of a majority of `members`. The own region, or the origin, counts too. */
-export function majorityOf(members: number): number {
-  return Math.floor(members / 2) + 1;
+/** Size of a majority of so many regions. The own region, or the origin, counts too. */
+export function majorityOf(regionCount: number): number {
+  return Math.floor(regionCount / 2) + 1;
 }
 
 /** How many regions other than the origin must store the write; `undefined` if there are too few. */
-export function othersNeeded(acks: Acks, members: number): number | undefined {
+export function othersNeeded(acks: Acks, regionCount: number): number | undefined {
   switch (acks) {
     case 'local':
       return 0;
     case '1':
-      return members > 1 ? 1 : undefined;
+      return regionCount > 1 ? 1 : undefined;
     case 'majority':
-      return majorityOf(members) - 1;
+      return majorityOf(regionCount) - 1;
     case 'all':
-      return members - 1;
+      return regionCount - 1;
   }
 }
 
@@ -30,9 +30,9 @@ export function othersNeeded(acks: Acks, members: number): number | undefined {
  */
 export function countedRegions(
   regions: Iterable<string>,
-  { members, except }: { readonly members: readonly string[]; readonly except: string },
+  { allRegions, except }: { readonly allRegions: readonly string[]; readonly except: string },
 ): readonly string[] {
-  return [...new Set(regions)].filter((region) => region !== except && members.includes(region)).sort();
+  return [...new Set(regions)].filter((region) => region !== except && allRegions.includes(region)).sort();
 }
 
 /**
@@ -45,12 +45,12 @@ export function countedRegions(
 export function strongAcks(
   requested: Acks | undefined,
   declared: Acks | undefined,
-  members: number,
+  regionCount: number,
 ): { readonly needed: number; readonly isEarly: boolean } | undefined {
-  const majority = majorityOf(members) - 1;
-  const needed = requested === undefined ? majority : othersNeeded(requested, members);
+  const majority = majorityOf(regionCount) - 1;
+  const needed = requested === undefined ? majority : othersNeeded(requested, regionCount);
   if (needed === undefined) return undefined;
   if (needed >= majority) return { needed: needed > majority ? needed : 0, isEarly: false };
-  const floor = othersNeeded(declared ?? 'majority', members) ?? majority;
+  const floor = othersNeeded(declared ?? 'majority', regionCount) ?? majority;
   return needed < floor ? undefined : { needed, isEarly: true };
 }

@@ -24,10 +24,10 @@ export class EscrowKnowledge {
    * monotonic milliseconds. Measured by echoed heartbeats.
    */
   freshSince(shard: number): ReadonlyMap<string, number> {
-    const { members, identity } = this.context;
+    const { allRegions, identity } = this.context;
     const { staleness } = this.parts;
     const result = new Map<string, number>();
-    for (const other of members) {
+    for (const other of allRegions) {
       const since = other === identity.region ? undefined : staleness.sinceOf(shard, other, 'applied');
       if (since !== undefined) result.set(other, since);
     }
@@ -45,7 +45,7 @@ export class EscrowKnowledge {
     without: readonly string[] = [],
   ): number {
     const since = [...freshSince].filter(([region]) => !without.includes(region)).map(([, at]) => at);
-    const needed = majorityOf(this.context.members.length) - 1;
+    const needed = majorityOf(this.context.allRegions.length) - 1;
     const last = needed === 0 ? Infinity : since.sort((a, b) => b - a)[needed - 1];
     return (last ?? -Infinity) + leaseMillis;
   }

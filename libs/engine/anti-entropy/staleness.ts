@@ -118,8 +118,8 @@ export class Staleness {
 
   /** Reports the staleness of each region's data in the stalest of these shards. */
   updateMetrics(shards: readonly number[]): void {
-    const { members, telemetry } = this.context;
-    for (const from of members) {
+    const { allRegions, telemetry } = this.context;
+    for (const from of allRegions) {
       let stalest = 0;
       let unknown = 0;
       for (const shard of shards) {
@@ -135,8 +135,8 @@ export class Staleness {
   private of(shard: number): Readonly<Record<CursorKind, Freshness>> {
     let freshness = this.shards.get(shard);
     if (!freshness) {
-      const { members } = this.context;
-      freshness = { stored: new Freshness(members), applied: new Freshness(members) };
+      const { allRegions } = this.context;
+      freshness = { stored: new Freshness(allRegions), applied: new Freshness(allRegions) };
       this.shards.set(shard, freshness);
     }
     return freshness;

@@ -21,7 +21,7 @@ export interface BatchContext {
   readonly shardCount: number;
   /** The events of another shard that satisfy dependencies: see `causalVector`. */
   readonly causalVectorOf: (shard: number) => VersionVector;
-  /** The events of any shard that every member is known to have applied. */
+  /** The events of any shard that every region is known to have applied. */
   readonly stableVectorOf: (shard: number) => VersionVector;
   /** Whether the region of an event applies differently what it changes (PROTOCOL §12). */
   readonly hasPolicyMismatch: (event: Event) => boolean;
@@ -34,11 +34,11 @@ export interface BatchContext {
   readonly mutationHorizonMillis: number;
   readonly actorOf: ClusterView['actorOf'];
   readonly isRemoved: ClusterView['isRemoved'];
-  readonly members: ClusterView['members'];
+  readonly allRegions: ClusterView['allRegions'];
   readonly hasRecentMajority: ClusterView['hasRecentMajority'];
   /** Whether an escrow transfer in this shard cannot be discarded any more, although it is not stable yet. */
   readonly isFirm: (dot: Dot) => boolean;
-  /** The events of this shard that every member has applied. */
+  /** The events of this shard that every region has applied. */
   readonly stable: VersionVector;
   /** By replaced actor: the number of its last event in this shard. What it wrote after that is lost. */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
@@ -50,7 +50,7 @@ export type UnstampedEvent = Omit<Event, 'time' | 'prev' | 'shard'>;
 
 /** What this region knows of the others, for a decision about escrow. */
 export function clusterViewOf(
-  { stable, isFirm, ownActor, actorOf, isRemoved, members, hasRecentMajority }: BatchContext,
+  { stable, isFirm, ownActor, actorOf, isRemoved, allRegions, hasRecentMajority }: BatchContext,
   mutationId: string,
 ): ClusterView {
   return {
@@ -58,7 +58,7 @@ export function clusterViewOf(
     isOriginRegion: originOf(mutationId)?.region === regionOf(ownActor),
     actorOf,
     isRemoved,
-    members,
+    allRegions,
     hasRecentMajority,
   };
 }

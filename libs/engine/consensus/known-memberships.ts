@@ -46,7 +46,10 @@ export class KnownMemberships {
     private readonly context: RegionContext,
     private readonly parts: KnownMembershipsParts,
   ) {
-    this.latestRead = { known: context.strongMembers ?? firstMembership(context.members), seen: emptyVector };
+    this.latestRead = {
+      known: context.strongMembers ?? firstMembership(context.allRegions),
+      seen: emptyVector,
+    };
   }
 
   get all(): Memberships {

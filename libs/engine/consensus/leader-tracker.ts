@@ -216,7 +216,7 @@ export class LeaderTracker {
 
   /** @param mayRelay false if another process of this region has relayed the notification */
   receive(region: string, notification: Notification, mayRelay: boolean): void {
-    if (!this.context.members.includes(region)) return;
+    if (!this.context.allRegions.includes(region)) return;
     const acks: (readonly [number, Ack])[] = [];
     let hasOtherShards = false;
     if (notification.kind === 'ack') {

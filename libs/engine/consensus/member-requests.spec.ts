@@ -37,7 +37,7 @@ function write(world: MemoryWorld, at: string): Promise<unknown> {
   return world.run(world.region(at).submit(command, { maxWaitMillis: 20_000 }));
 }
 
-describe('an epoch that no election reached, from a member region', () => {
+describe('an epoch that no election reached, from a region', () => {
   it.each([
     ['the last one of the membership', { membership: 1, counter: Number.MAX_SAFE_INTEGER }],
     ['one of the next membership, which does not exist', { membership: 2, counter: 1 }],
@@ -104,7 +104,7 @@ it('an epoch of a new membership is promised as soon as its record is stored, al
   expect(await sendAsEu(world, 'ap', request)).toMatchObject({ granted: true });
 });
 
-describe('a request by which a member region does the work of an operator', () => {
+describe('a request by which a region does the work of an operator', () => {
   it('is in the audit of the region that executes it, with the name of the member', async () => {
     const world = await started();
     await world.run(world.region('us').handover(0, 'us', false));

@@ -56,11 +56,11 @@ export class MembershipAdmin {
     change: MemberChange,
     { dryRun, maxWaitMillis }: { readonly dryRun: boolean; readonly maxWaitMillis: number },
   ): Promise<MembershipChangeResult> {
-    const { clock, members, progress, telemetry } = this.context;
+    const { clock, allRegions, progress, telemetry } = this.context;
     const { memberships, leaderAdmin } = this.parts;
     // A region that was closed can still be a member.
     const isMember = memberships.all.some((known) => known.members.includes(change.region));
-    if (!members.includes(change.region) && !(change.kind === 'remove' && isMember))
+    if (!allRegions.includes(change.region) && !(change.kind === 'remove' && isMember))
       throw new OperatingError('invalid_request', `'${change.region}' is not a configured region`);
     await this.assertStrongLog();
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;

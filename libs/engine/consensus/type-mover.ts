@@ -137,7 +137,7 @@ export class TypeMover {
   }
 
   private async step(state: ShardState, type: EntityType): Promise<void> {
-    const { log, members } = this.context;
+    const { log, allRegions } = this.context;
     const { workQueue } = this.parts;
     const { actor } = log.identity;
     if (!serves(state.joinState)) return;
@@ -145,7 +145,7 @@ export class TypeMover {
       const mode = modeOf(state.strong.moves, type);
       if (!mode.closed.has(actor))
         await workQueue.task(state.shard, (batch) => batch.moves.close(type), noSubjects);
-      if (!state.strong.isServing(actor) || !isClosedByAll(mode, members, regionOf)) return;
+      if (!state.strong.isServing(actor) || !isClosedByAll(mode, allRegions, regionOf)) return;
       const history = await this.replicatedHistory(state, mode);
       if (history) await this.open(state, type, mode.phase, history);
     } catch (error) {
@@ -174,7 +174,7 @@ export class TypeMover {
     state: ShardState,
     { closed }: TypeMode,
   ): Promise<VersionVector | undefined> {
-    const { peers, timing, members } = this.context;
+    const { peers, timing, allRegions } = this.context;
     const others = await Promise.all(
       peers.regions.map(async (region) => {
         try {
@@ -190,7 +190,7 @@ export class TypeMover {
     const history = strongBaseVector(closed, [own, ...vectors]);
     if (!covers(own, history)) return undefined;
     const copies = vectors.filter((stored) => covers(stored, history)).length + 1;
-    return copies >= majorityOf(members.length) ? history : undefined;
+    return copies >= majorityOf(allRegions.length) ? history : undefined;
   }
 }
 

@@ -33,9 +33,9 @@ export function buildDeclarations(
     readonly onCompared: (region: string) => void;
   },
 ) {
-  const { log, hashing, members, clock, telemetry, identity } = context;
+  const { log, hashing, allRegions, clock, telemetry, identity } = context;
   const protocolVersions = new ProtocolVersions(protocol, { clock, telemetry, region: identity.region });
-  const knownTypes = new KnownTypes({ types, log, hashing, members, owners, onLearned });
+  const knownTypes = new KnownTypes({ types, log, hashing, allRegions, owners, onLearned });
   const agreement = new PolicyAgreement(context, {
     requests,
     knownTypes,

@@ -20,13 +20,13 @@ async function started(
   log: KnownTypesParts['log'] = newLog(),
 ): Promise<{ readonly known: KnownTypes; readonly types: AppliedTypes }> {
   const types = new AppliedTypes(likes);
-  const members = ['us', 'eu', 'ap'];
+  const allRegions = ['us', 'eu', 'ap'];
   const owners = { whileNoneOwned: (change: () => void) => change() };
   const known = new KnownTypes({
     types,
     log,
     hashing: testHashing,
-    members,
+    allRegions,
     owners,
     onLearned: () => undefined,
   });

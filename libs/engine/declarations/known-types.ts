@@ -22,7 +22,7 @@ export interface KnownTypesParts {
   readonly log: Pick<EventLog, 'learnTypes'>;
   readonly hashing: Pick<Hashing, 'sha256OfText'>;
   /** The regions in the settings of this process. What others declared before they were removed does not count. */
-  readonly members: readonly string[];
+  readonly allRegions: readonly string[];
   readonly owners: Pick<ShardOwners, 'whileNoneOwned'>;
   /** The process can apply fields or types that it could not apply before. */
   readonly onLearned: () => void;
@@ -78,7 +78,7 @@ export class KnownTypes {
    */
   async learnFromEvent(event: Pick<Event, 'dot' | 'entity' | 'description'>): Promise<void> {
     const region = regionOf(event.dot.actor);
-    const description = this.parts.members.includes(region) ? descriptionIn(event) : undefined;
+    const description = this.parts.allRegions.includes(region) ? descriptionIn(event) : undefined;
     const added = description ? learnFromEvent(this.knowledge, region, description) : [];
     if (added.length > 0) await this.storeAndUse(added);
   }
@@ -129,11 +129,11 @@ export class KnownTypes {
 
   /** Computes a type from its declaration and its stored description. An equal type is kept, because caches compare the objects. */
   private rebuild(name: string): void {
-    const { types, members } = this.parts;
+    const { types, allRegions } = this.parts;
     const description = this.stored.get(name);
     if (!description) return;
     const type = withDescription(types.declared.get(name), description, {
-      isMember: (region) => members.includes(region),
+      isConfigured: (region) => allRegions.includes(region),
       declaredIn: (field) => this.regionsThatDeclare(name, field),
     });
     const before = types.ofUsers.get(name);

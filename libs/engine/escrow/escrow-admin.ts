@@ -94,8 +94,8 @@ export class EscrowAdmin {
   }
 
   private isOther(region: string): boolean {
-    const { members, log } = this.context;
-    return region !== log.identity.region && members.includes(region);
+    const { allRegions, log } = this.context;
+    return region !== log.identity.region && allRegions.includes(region);
   }
 
   /** Whether the name is that of another region, which may no longer be configured. */

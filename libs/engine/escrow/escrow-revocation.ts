@@ -143,12 +143,12 @@ export class EscrowRevocation {
 
   /** Asks the other regions to vote, and waits until enough votes are applied here. @throws RevocationFailed */
   private async collectVotes(type: EntityType, target: RevocationTarget, proposal: Dot): Promise<void> {
-    const { members, identity } = this.context;
+    const { allRegions, identity } = this.context;
     const { requests, antiEntropy } = this.parts;
     const { entity, shard, holder, isHolderLost } = target;
     const details = { shard, ...entity, holder, isHolderLost, proposal: formatDot(proposal, shard) };
     const request = { kind: 'vote', ...details } as const;
-    const others = members.filter((region) => region !== identity.region && region !== regionOf(holder));
+    const others = allRegions.filter((region) => region !== identity.region && region !== regionOf(holder));
     const sent = others.map((region) =>
       this.ignoreFailure(async () => {
         const vote = await requests.one(region, request, { kind: 'event', millisMax: requestMillisMax });
@@ -162,7 +162,7 @@ export class EscrowRevocation {
     };
     await refresh();
     const isDone = (): boolean =>
-      revocation !== undefined && isAgreed(revocation, members, escrowLeaseMillis(type));
+      revocation !== undefined && isAgreed(revocation, allRegions, escrowLeaseMillis(type));
     await this.waitUntil(isDone, { millisMax: arrivalMillisMax, refresh });
     await Promise.all(sent);
   }
@@ -193,7 +193,7 @@ export class EscrowRevocation {
 
   /** The events that any region of a majority stores. @throws RevocationFailed if too few respond */
   private async storedByMajority(shard: number, without: string): Promise<VersionVector> {
-    const { peers, members } = this.context;
+    const { peers, allRegions } = this.context;
     const responses: VersionVector[] = [];
     const others = peers.regions.filter((region) => region !== without);
     await Promise.all(
@@ -203,7 +203,7 @@ export class EscrowRevocation {
         }),
       ),
     );
-    const needed = majorityOf(members.length) - 1;
+    const needed = majorityOf(allRegions.length) - 1;
     if (responses.length < needed)
       throw new RevocationFailed(`${responses.length} other regions responded, ${needed} are needed`);
     const state = this.parts.workQueue.stateOf(shard);
@@ -230,11 +230,14 @@ export class EscrowRevocation {
    * Of two successors the one with the lower region name continues, because otherwise neither would find a majority.
    */
   private async yieldTo(region: string, entity: EntityRef, shard: number): Promise<void> {
-    const { userTypes: types, identity, members } = this.context;
+    const { userTypes: types, identity, allRegions } = this.context;
     const type = types.get(entity.type);
     if (!type || identity.region < region) return;
     for (const one of pendingRevocations(type, await this.stateOf(entity))) {
-      if (!sameRegion(one.proposal.actor, identity.actor) || isAgreed(one, members, escrowLeaseMillis(type)))
+      if (
+        !sameRegion(one.proposal.actor, identity.actor) ||
+        isAgreed(one, allRegions, escrowLeaseMillis(type))
+      )
         continue;
       await this.submit(entity, { op: 'withdraw', proposal: formatDot(one.proposal, shard) });
     }

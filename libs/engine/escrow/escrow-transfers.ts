@@ -179,8 +179,8 @@ export class EscrowTransfers {
 
   /** Regions that may have units of which this one does not know. */
   silentRegions(): readonly string[] {
-    const { members, identity } = this.context;
-    return members.filter(
+    const { allRegions, identity } = this.context;
+    return allRegions.filter(
       (region) =>
         region !== identity.region && this.parts.peerTracker.silentMillis(region) > silenceMillisMax,
     );
@@ -247,7 +247,7 @@ export class EscrowTransfers {
   }
 
   private fairShare({ total }: EscrowSupply): number {
-    return Math.floor(total / this.context.members.length);
+    return Math.floor(total / this.context.allRegions.length);
   }
 
   /**

@@ -61,12 +61,12 @@ export class LeasedWrites {
     { dot, replayed }: { readonly dot: Dot; readonly replayed: boolean },
     deadlineMillis: number,
   ): Promise<void> {
-    const { clock, progress, userTypes: types, members, identity } = this.context;
+    const { clock, progress, userTypes: types, allRegions, identity } = this.context;
     const { ackTracker, escrowKnowledge, entities } = this.parts;
     const type = types.get(entity.type);
     const leaseMillis = escrowLeaseMillis(type);
     if (type === undefined || leaseMillis === undefined) return;
-    const needed = majorityOf(members.length) - 1;
+    const needed = majorityOf(allRegions.length) - 1;
     const event = { shard, dot, replayed };
     const { confirmed } = await ackTracker.wait(event, { needed, deadlineMillis });
     if (confirmed.length < needed) throw mayBeDiscarded('no majority of the regions has acknowledged it');

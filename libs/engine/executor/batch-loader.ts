@@ -153,7 +153,7 @@ export class BatchLoader {
         return known && (shard.actors.successions.get(region)?.actor ?? known);
       },
       isRemoved: (region) => isRemovalComplete(shard.actors, region) && hasAppliedAllOf(shard, region),
-      members: this.context.members,
+      allRegions: this.context.allRegions,
       isFirm: (dot) => knowledge.escrow.isFirm(shard.shard, dot),
       lastSeqs: shard.actors.lastSeqs,
       hasRecentMajority: (leaseMillis, without) =>

@@ -174,7 +174,7 @@ export class Ownership {
       (await log.entityEvents(entity, shard, emptyVector)).map(({ event }) => event);
     const termStarts = image.promised === '' ? [] : await read(shardEntity(shard));
     const moves = await read(typeMovesEntity(shard));
-    const newest = await log.newestMutationMillis(this.context.members);
+    const newest = await log.newestMutationMillis(this.context.allRegions);
     // The former owner may run a later release, and have written fields of it.
     await this.parts.knownTypes.readStored();
     // It has replaced the policy of a field. This process does the same first, and then takes the shard over again.

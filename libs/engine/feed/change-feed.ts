@@ -44,7 +44,7 @@ export type PendingChange = Pick<Event, 'dependencies' | 'resolves' | 'time'> &
     readonly changedFields: readonly string[];
   };
 
-/** Which changes a feed delivers. Absent members do not restrict it. */
+/** Which changes a feed delivers. Absent properties do not restrict it. */
 export interface FeedFilter {
   readonly type?: string;
   readonly id?: string;

@@ -56,12 +56,12 @@ export class KafkaBacklog {
 
   /** Begins again if the region had another subject. */
   private readingOf(state: ShardState, subject: string): Reading {
-    const { clock, members } = this.context;
+    const { clock, allRegions } = this.context;
     const readings = this.readings.get(state) ?? new Map<string, Reading>();
     const known = readings.get(regionOf(subject));
     if (known?.subject === subject) return known;
     const now = clock.monotonicMillis();
-    const reading = { subject, sinceMillis: now, connectedMillis: now, unread: new Set(members) };
+    const reading = { subject, sinceMillis: now, connectedMillis: now, unread: new Set(allRegions) };
     this.readings.set(state, readings.set(regionOf(subject), reading));
     return reading;
   }

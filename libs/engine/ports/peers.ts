@@ -127,7 +127,7 @@ export interface ProvenEvents {
  * with `PeerUnavailable`, and what is sent to it is dropped.
  */
 export interface Peers extends ConsensusPeers {
-  /** All other members. */
+  /** All other regions. */
   readonly regions: readonly string[];
   /**
    * Events from any process of that region; empty if it stores none of them, or cannot prove their origin.

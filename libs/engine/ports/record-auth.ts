@@ -6,12 +6,12 @@ export interface RecordAuth {
   verify(region: string, bytes: Uint8Array, signature: Uint8Array): boolean;
 }
 
-/** MACs of session tokens, as base64url. Faster than signatures, but any member can make them for another one. */
+/** MACs of session tokens, as base64url. Faster than signatures, but any region can make them for another one. */
 export interface TokenAuth {
   /** MAC of this region over the text. */
   sign(text: string): string;
-  /** True if a member made this MAC over exactly this text with the key of `member`. Takes constant time. */
-  verify(member: string, text: string, mac: string): boolean;
+  /** True if a region made this MAC over exactly this text with the key of `region`. Takes constant time. */
+  verify(region: string, text: string, mac: string): boolean;
 }
 
 export interface Hashing {

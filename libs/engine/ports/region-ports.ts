@@ -40,7 +40,7 @@ export interface RegionProcessConfig {
   /** The types that the code declares. */
   readonly types: EntityTypes;
   /** All regions, including this one. */
-  readonly members: readonly string[];
+  readonly allRegions: readonly string[];
   /** Regions that were closed. Their events are fetched from those that store them. */
   readonly closedRegions?: readonly string[];
   /**

@@ -37,9 +37,9 @@ function behindItsDatabase(
   storedInMemory: number,
   storedInDatabase: number,
   {
-    members = ['eu'],
+    allRegions = ['eu'],
     isSilent = () => false,
-  }: { members?: readonly string[]; isSilent?: () => boolean } = {},
+  }: { allRegions?: readonly string[]; isSilent?: () => boolean } = {},
 ) {
   const clock = new ManualClock();
   const progress = new ProgressSignal(clock);
@@ -56,10 +56,10 @@ function behindItsDatabase(
   const telemetry = new MemoryTelemetry();
   const links = new LinkDelays(telemetry);
   const peers = {
-    regions: members.slice(1),
+    regions: allRegions.slice(1),
     cursors: () => Promise.reject(new PeerUnavailable('cut off')),
   } as Partial<Peers> as Peers;
-  const context = regionContext({ log, clock, progress, telemetry, members, peers });
+  const context = regionContext({ log, clock, progress, telemetry, allRegions, peers });
   const known = new KnownCursors(workQueue);
   const staleness = new Staleness(context, { links, cursors: known });
   const cursors = new RegionCursors(context, {
@@ -119,9 +119,9 @@ describe('a process whose memory is older than its database', () => {
 
 describe('a read whose database does not respond', () => {
   const waitMillis = 100;
-  const outcome = async (level: Level, members: readonly string[]): Promise<unknown> => {
+  const outcome = async (level: Level, allRegions: readonly string[]): Promise<unknown> => {
     let silent = false;
-    const region = behindItsDatabase(1, 1, { members, isSilent: () => silent });
+    const region = behindItsDatabase(1, 1, { allRegions, isSilent: () => silent });
     await region.fresh.catchUpWithDatabase(0, 1_000);
     silent = true;
     const unused = (): never => {

@@ -185,10 +185,10 @@ export class FreshReads {
 
   /** Regions whose data may be older than `maxMillis`. */
   private staleRegions(shard: number, maxMillis: number, cursor: CursorKind): readonly string[] {
-    const { clock, members } = this.context;
+    const { clock, allRegions } = this.context;
     const { staleness } = this.parts;
     const oldest = clock.monotonicMillis() - maxMillis;
-    return members.filter((region) => (staleness.sinceOf(shard, region, cursor) ?? -Infinity) < oldest);
+    return allRegions.filter((region) => (staleness.sinceOf(shard, region, cursor) ?? -Infinity) < oldest);
   }
 
   /** Requests the cursors of a region, and waits until this region has caught up with them, or until the deadline. */
@@ -245,13 +245,13 @@ export class FreshReads {
     shard: number,
     deadlineMillis: number,
   ): Promise<ReadonlyMap<string, ShardCursors>> {
-    const { members, log } = this.context;
-    const needed = majorityOf(members.length) - 1;
+    const { allRegions, log } = this.context;
+    const needed = majorityOf(allRegions.length) - 1;
     const responses = await this.requestCursors(shard, needed, deadlineMillis);
-    const counted = countedRegions(responses.keys(), { members, except: log.identity.region });
+    const counted = countedRegions(responses.keys(), { allRegions, except: log.identity.region });
     if (counted.length >= needed) return responses;
     const responding = [log.identity.region, ...counted].join(', ');
-    const detail = `only ${responding} of ${members.length} regions responded in time`;
+    const detail = `only ${responding} of ${allRegions.length} regions responded in time`;
     throw new OperatingError('no_quorum', detail);
   }
 

@@ -8,7 +8,7 @@ import { limitsDefault } from '../ports/limits.js';
 import type { TokenAuth } from '../ports/record-auth.js';
 import { Sessions } from './sessions.js';
 
-const members = ['eu', 'us', 'ap'];
+const regions = ['eu', 'us', 'ap'];
 
 function sessionsOf(
   region: string,
@@ -38,7 +38,7 @@ describe('session tokens', () => {
   it('are valid in every region and contain the session', () => {
     const session = cursors({ 0: 'eu:3 us:1', 12: 'ap:9' });
     const token = sessionsOf('eu').issue(session);
-    for (const region of members) expect(sessionsOf(region).read(token)).toEqual(session);
+    for (const region of regions) expect(sessionsOf(region).read(token)).toEqual(session);
     expect(sessionsOf('eu').read(undefined)).toEqual(new Map());
   });
 
@@ -75,9 +75,9 @@ describe('session tokens', () => {
     let checks = 0;
     const auth: TokenAuth = {
       ...testTokenAuth('us'),
-      verify(member, bytes, mac) {
+      verify(region, bytes, mac) {
         checks += 1;
-        return testTokenAuth('us').verify(member, bytes, mac);
+        return testTokenAuth('us').verify(region, bytes, mac);
       },
     };
     const us = sessionsOf('us', { auth });

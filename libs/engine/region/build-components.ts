@@ -77,7 +77,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     requests,
     onCompared: retryEventsOf,
     onLearned() {
-      context.members.forEach(retryEventsOf);
+      context.allRegions.forEach(retryEventsOf);
       ports.onTypesLearned?.(context.userTypes);
     },
   });
@@ -280,7 +280,7 @@ function createContext(
     ...ports,
     ...config,
     identity: ports.log.identity,
-    origins: [...config.members, ...closedRegions],
+    origins: [...config.allRegions, ...closedRegions],
     userTypes: types.ofUsers,
     types: types.all,
     progress: new ProgressSignal(ports.clock),

@@ -82,11 +82,11 @@ export class AckTracker {
   }
 
   private known(stream: Stream, { actor, seq }: Dot): Confirmation {
-    const { members } = this.context;
+    const { allRegions } = this.context;
     const origin = regionOf(actor);
     const storing = [...stream.stored].filter(([, stored]) => stored >= seq).map(([region]) => region);
-    const confirmed = countedRegions(storing, { members, except: origin });
-    const unconfirmed = members.filter((region) => region !== origin && !confirmed.includes(region));
+    const confirmed = countedRegions(storing, { allRegions, except: origin });
+    const unconfirmed = allRegions.filter((region) => region !== origin && !confirmed.includes(region));
     return { confirmed, unconfirmed };
   }
 

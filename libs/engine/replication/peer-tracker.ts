@@ -119,7 +119,7 @@ export class PeerTracker {
     return this.stabilityOf(shard).stable(appliedVector(state), isCounted);
   }
 
-  /** The actor that a region writes as: `unknown` before its first heartbeat, `undefined` for a region that is no member. */
+  /** The actor that a region writes as: `unknown` before its first heartbeat, `undefined` for a region that is not configured. */
   actorOf(region: string): Actor | 'unknown' | undefined {
     if (!this.context.peers.regions.includes(region)) return undefined;
     return this.peers.get(region)?.actor ?? 'unknown';

@@ -84,7 +84,7 @@ export class Publisher {
     this.recent = new RecentEvents(context.limits.publishRingBytesMax);
     const { region: own } = context.log.identity;
     // Other regions first, because their links are slower.
-    const ordered = [...context.members].sort((a, b) => Number(a === own) - Number(b === own));
+    const ordered = [...context.allRegions].sort((a, b) => Number(a === own) - Number(b === own));
     this.clusters = ordered.map((region) => ({
       region,
       queue: new PublishQueue(),

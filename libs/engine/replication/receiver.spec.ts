@@ -55,7 +55,7 @@ const storedHere = (world: MemoryWorld): number =>
   world.databases.get('us')?.shard(world.shardOf('likes', 'a')).cursors.get('eu~1')?.stored ?? 0;
 
 describe('records that a client of the broker injects', () => {
-  it('are stored if a member signed them', async () => {
+  it('are stored if a region signed them', async () => {
     expect(storedHere(await injected((record) => record))).toBe(1);
   });
 
@@ -65,7 +65,7 @@ describe('records that a client of the broker injects', () => {
     expect(world.count('records_refused_total')).toBe(1);
   });
 
-  it('are rejected with the signature of another member', async () => {
+  it('are rejected with the signature of another region', async () => {
     const world = await injected((record) => ({ ...record, proof: proofOf('us', record.value) }));
     expect(storedHere(world)).toBe(0);
   });

@@ -219,8 +219,8 @@ export class Receiver {
 
   /** The events of a record that its origin has signed. */
   private authenticate(record: IncomingRecord): readonly StoredEvent[] {
-    const { members, identity, limits } = this.context;
-    if (!members.includes(record.origin)) return this.refuse('not_a_member');
+    const { allRegions, identity, limits } = this.context;
+    if (!allRegions.includes(record.origin)) return this.refuse('not_a_member');
     if (record.value.length > limits.eventBytesMax) return this.refuse('too_large');
     if (!record.proof) return this.refuse('unproven');
     const packed = unpackEvents(record.value);
@@ -396,7 +396,7 @@ export class Receiver {
     }
   }
 
-  /** Queues an event, or a group when its last event is here. @returns `false` for an event that no member writes */
+  /** Queues an event, or a group when its last event is here. @returns `false` for an event that no configured region writes */
   private queue(shard: number, stored: StoredEvent): boolean {
     const group = this.groups.add(shard, stored);
     if (group.kind === 'malformed') {

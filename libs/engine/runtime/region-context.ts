@@ -7,7 +7,7 @@ import type { ProgressSignal } from './signal.js';
 export interface RegionContext
   extends RegionPorts, Omit<RegionProcessConfig, 'types' | 'closedRegions' | 'protocol'> {
   readonly identity: RegionIdentity;
-  /** The regions whose events are stored: all members, and those that were closed. */
+  /** The regions whose events are stored: the configured ones, and those that were closed. */
   readonly origins: readonly string[];
   /** The types that clients can name. The map grows, see `KnownTypes`. */
   readonly userTypes: EntityTypes;

@@ -65,7 +65,7 @@ export interface EntityCacheParts {
   /** Limit of the memory (INV-15). */
   readonly bytesMax: number;
   readonly types: EntityTypes;
-  /** Events of the shard that every member region has applied. */
+  /** Events of the shard that every region has applied. */
   readonly stable: (shard: number) => VersionVector;
 }
 

@@ -99,13 +99,13 @@ export class CommandHandler {
 
   /** Checks everything that needs no state of an entity. @throws OperatingError */
   private identify(command: Command, { acks, maxWaitMillis }: WriteOptions): Write {
-    const { clock, timing, hashing, log, members, random, types } = this.context;
+    const { clock, timing, hashing, log, allRegions, random, types } = this.context;
     const { horizon, leasedWrites, sessions, stable } = this.parts;
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;
     const isLocal = acks === undefined || acks === 'local';
     const acksNeeded = isLocal
       ? 0
-      : requiredAcks(acks, command, { types, regions: members.length, isStrong: false }).needed;
+      : requiredAcks(acks, command, { types, regions: allRegions.length, isStrong: false }).needed;
     if (command.mutationId !== undefined) checkMutationId(command.mutationId, { clock, timing, horizon });
     const mutationId = command.mutationId ?? random.mutationId(log.identity.region, clock.wallMillis());
     const session = sessions.read(command.session);
@@ -164,12 +164,12 @@ export class CommandHandler {
 
   /** Waits until enough other regions store the write. @throws AcksIncomplete at the deadline */
   private async waitForAcks(write: Write, decided: DecidedCommand): Promise<readonly string[]> {
-    const { members, types } = this.context;
+    const { allRegions, types } = this.context;
     const { ackTracker } = this.parts;
     const { command, shard, prepared, deadlineMillis } = write;
     const isStrong = decided.epoch !== undefined;
     const needed = isStrong
-      ? requiredAcks(prepared.acks, command, { types, regions: members.length, isStrong }).needed
+      ? requiredAcks(prepared.acks, command, { types, regions: allRegions.length, isStrong }).needed
       : write.acksNeeded;
     if (needed === 0) return [];
     const event = isStrong

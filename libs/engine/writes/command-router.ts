@@ -164,9 +164,9 @@ export class CommandRouter {
     command: PreparedCommand,
     deadlineMillis: number,
   ): Promise<DecidedCommand> {
-    const { members, types } = this.context;
+    const { allRegions, types } = this.context;
     const { strongCommands } = this.parts;
-    const regions = members.length;
+    const regions = allRegions.length;
     const { needed, isEarly } = requiredAcks(command.acks, command, { types, regions, isStrong: true });
     const needsAcks = needed > 0;
     return strongCommands.submit(

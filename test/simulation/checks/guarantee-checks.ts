@@ -65,14 +65,16 @@ export class GuaranteeChecks {
       new Set([origin, ...confirmed]).size === confirmed.length + 1,
       `INV-9: ${name} counts a region twice`,
     );
-    const members = this.world.regions.length;
-    const needed = { local: 0, '1': 1, majority: majorityOf(members) - 1, all: members - 1 }[asked.acks];
+    const regionCount = this.world.regions.length;
+    const needed = { local: 0, '1': 1, majority: majorityOf(regionCount) - 1, all: regionCount - 1 }[
+      asked.acks
+    ];
     check(
       // The epoch of a strong write stands for a majority of the members.
       confirmed.length >= needed || (epoch !== undefined && asked.acks !== 'all'),
       `INV-9: ${name} has acks=${asked.acks}, by ${confirmed.join()} alone`,
     );
-    if (confirmed.length + 1 < majorityOf(members)) return;
+    if (confirmed.length + 1 < majorityOf(regionCount)) return;
     const event = this.created
       .get(entityKey(entity))
       ?.find((one) => one.shard === shard && dotKey(one.dot) === dotKey(dot));

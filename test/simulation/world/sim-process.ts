@@ -204,7 +204,7 @@ export class SimProcess {
         processId: options.id,
         address,
         types: options.types,
-        members: options.regions,
+        allRegions: options.regions,
         preferredLeader: options.regions[0],
         limits: { ...limitsDefault, ...tightLimits },
         timing: options.timing,

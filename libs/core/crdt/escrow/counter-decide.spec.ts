@@ -16,7 +16,7 @@ const cluster: ClusterView = {
   isOriginRegion: true,
   actorOf: () => undefined,
   isRemoved: () => true,
-  members: ['us', 'eu'],
+  allRegions: ['us', 'eu'],
   hasRecentMajority: () => true,
 };
 

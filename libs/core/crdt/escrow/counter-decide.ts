@@ -369,7 +369,8 @@ function decideRevoke(
   { escrow, initial, cluster, leaseMillis }: Context,
   revocation: PendingRevocation,
 ): RevocationAction | Rejection {
-  if (!isAgreed(revocation, cluster.members, leaseMillis)) return precondition('Not enough regions agreed.');
+  if (!isAgreed(revocation, cluster.allRegions, leaseMillis))
+    return precondition('Not enough regions agreed.');
   const { proposal, holder } = revocation;
   const region = regionOf(holder);
   const actor = cluster.actorOf(region);
@@ -392,14 +393,14 @@ function safeAmount(balance: number): number {
  */
 export function isAgreed(
   { holder, voters }: Pick<PendingRevocation, 'holder' | 'voters'>,
-  members: readonly string[],
+  allRegions: readonly string[],
   leaseMillis: number | undefined,
 ): boolean {
   const agreed = new Set(voters.map(regionOf));
   if (leaseMillis !== undefined) {
-    return members.filter((region) => agreed.has(region)).length >= majorityOf(members.length);
+    return allRegions.filter((region) => agreed.has(region)).length >= majorityOf(allRegions.length);
   }
-  return members.every((region) => region === regionOf(holder) || agreed.has(region));
+  return allRegions.every((region) => region === regionOf(holder) || agreed.has(region));
 }
 
 function noReservation(detail: string): Rejection {
