@@ -40,6 +40,7 @@ const rareSituations = [
   'commit with unknown outcome',
   'clock_out_of_bounds',
   'restore of several databases',
+  'event discarded',
   'restore unnoticed',
   'fork ended',
   'join without evidence',

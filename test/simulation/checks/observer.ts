@@ -74,6 +74,7 @@ export class Observer {
         if (!this.hasLostDecisions) this.strong.check(memory, part);
         checkGroups(memory, part);
         for (const { event } of part.events) this.eventStored(memory, event);
+        if (part.discarded.length > 0) world.tally('event discarded');
         if (part.unapplied.some(({ waitsForShard }) => waitsForShard !== undefined))
           world.tally('wait for a dependency');
       }

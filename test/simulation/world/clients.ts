@@ -130,10 +130,9 @@ export class Client {
     let region = this.region;
     for (let tries = 1; tries <= triesMax; tries += 1) {
       const isOver = await this.attempt(region, sent, { acks, past });
-      // A response can be lost on its way, so a client also repeats commands that have succeeded.
-      if (isOver && !random.chance(0.15)) return;
+      if (isOver && !random.chance(swarm.repeatChance)) return;
       await world.pause(random.between(5, 200));
-      if (random.chance(0.6)) region = random.pick(world.regions);
+      if (random.chance(0.7)) region = random.pick(world.regions);
     }
   }
 

@@ -45,7 +45,7 @@ async function restore(scene: Scene, { withKafka }: { readonly withKafka: boolea
   const { world, operator, random, region } = scene;
   const other = random.pick(world.others(region));
   const regions = random.chance(0.75) ? [region] : random.pick([[region, other], world.regions]);
-  const returns = random.chance(0.4) ? [lasting(scene, 12_000, world.switchOff(other))] : [];
+  const returns = random.chance(0.5) ? [lasting(scene, 8_000, world.switchOff(other))] : [];
   await world.pause(random.between(0, 500));
   const snapshots = regions.map((one) => ({
     one,
@@ -72,13 +72,16 @@ async function restore(scene: Scene, { withKafka }: { readonly withKafka: boolea
 /** A region loses its database, and perhaps its Kafka. Often it was cut off before, and has writes that no other region has. */
 async function destroy({ world, operator, random, region }: Scene): Promise<void> {
   const reconnect = world.links.separate(region, random.chance(0.75) ? world.others(region) : []);
-  await world.pause(random.between(0, 2_500));
+  await world.pause(random.between(500, 3_000));
   world.tally('database destroyed');
   const start = world.switchOff(region);
   world.replaceVolume(region);
   if (random.chance(0.3)) world.clusters.cluster(region).empty();
   reconnect();
-  await operator.giveUp(region, { isDestroyed: true, forMillis: random.between(200, 10_000) });
+  await operator.giveUp(region, {
+    isDestroyed: true,
+    forMillis: random.between(random.chance(0.75) ? 5_000 : 200, 9_000),
+  });
   start();
 }
 

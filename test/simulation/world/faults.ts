@@ -23,6 +23,11 @@ const faults: Readonly<Record<string, Fault>> = {
   'link cut': (world, region, random) => world.links.separate(region, [random.pick(world.others(region))]),
   'link cut one way': (world, region, random) => world.links.cut(region, random.pick(world.others(region))),
   'region cut off': (world, region) => world.links.separate(region, world.others(region)),
+  'leader cut off': (world, region, random) => {
+    const leaders = [...(world.anyProcess(region)?.service.leaders().values() ?? [])];
+    const leader = leaders.length > 0 ? random.pick(leaders).region : region;
+    return world.links.separate(leader, world.others(leader));
+  },
   'region unheard': (world, region) => both(...world.others(region).map((to) => world.links.cut(region, to))),
   'slow link': (world, region, random) =>
     world.links.slow(region, random.pick(world.others(region)), random.between(100, 600)),
@@ -86,6 +91,8 @@ const longMillisMax = 8_000;
 /** Draws which kinds of faults the run has, and causes them over `spanMillis`. Resolves when all have ended. */
 export async function causeFaults(world: SimWorld, random: SeededRandom, spanMillis: number): Promise<void> {
   const kinds = Array.from({ length: random.between(3, 8) }, () => random.pick(faultKinds));
+  // Few other faults leave strong events behind that the next leader discards.
+  if (random.chance(0.4)) kinds.push('leader cut off', 'leader cut off');
   const cause = async (own: SeededRandom): Promise<void> => {
     await world.pause(own.fraction() * spanMillis);
     const [kind, region] = [own.pick(kinds), own.pick(world.regions)];

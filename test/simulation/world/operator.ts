@@ -52,7 +52,7 @@ export class Operator {
     const random = this.random.branch(`give up ${region}`);
     const entry = { isDestroyed };
     this.givenUp.set(region, entry);
-    const removes = !isDestroyed || random.chance(0.6);
+    const removes = !isDestroyed || random.chance(0.5);
     const revokes = isDestroyed && random.chance(0.8);
     const successor = random.pick(world.others(region));
     const isBack = world.pause(forMillis).then(() => {

@@ -50,8 +50,10 @@ export interface Shape {
 export interface Swarm extends Shape {
   readonly features: readonly Feature[];
   readonly has: (feature: Feature) => boolean;
-  /** All features act on these few entities. */
+  /** All features act on these few entities. Those of one type are listed several times, and get most of the requests. */
   readonly entities: readonly EntityRef[];
+  /** How often a client repeats a command that has succeeded, as if it had lost the response. */
+  readonly repeatChance: number;
   /** How long clients send requests and faults begin. */
   readonly spanMillis: number;
 }
@@ -69,9 +71,14 @@ export function drawSwarm(random: SeededRandom): Swarm {
     ...(has('leases') ? ['ticket'] : []),
     ...(has('deploys') && random.chance(0.5) ? ['late'] : []),
   ];
-  const entities = [...new Set(types)].flatMap((type) =>
-    ['a', 'b', 'c'].slice(0, random.between(1, 3)).map((id) => ({ type, id })),
-  );
+  const entities = [
+    ...[...new Set(types)].flatMap((type) =>
+      ['a', 'b', 'c'].slice(0, random.between(1, 3)).map((id) => ({ type, id })),
+    ),
+    ...(has('strong') || has('groups') ? accounts : []),
+  ];
+  const busyType = has('escrow') && random.chance(0.5) ? 'stock' : random.pick(entities).type;
+  const busy = entities.filter(({ type }) => type === busyType);
   return {
     regions,
     shards: random.between(1, 4),
@@ -81,7 +88,8 @@ export function drawSwarm(random: SeededRandom): Swarm {
     isFirstStart: random.chance(0.2),
     features: drawn,
     has,
-    entities: has('strong') || has('groups') ? [...entities, ...accounts] : entities,
+    entities: [...entities, ...entities.map(() => random.pick(busy))],
+    repeatChance: random.pick([0.05, 0.2, 0.5]),
     spanMillis: disasters.some(has) ? 12_000 : random.between(4_000, 8_000),
   };
 }
