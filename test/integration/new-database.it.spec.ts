@@ -1,10 +1,11 @@
 import { expect, inject, it, vi, type TestContext } from 'vitest';
+import type { FieldOperation } from '@atoll/api/types.js';
 import { buildProgram } from '@atoll/cli/program.js';
 import { newMutationId, type RequestRefused } from '@atoll/client';
-import { joinRegion, readTopology, removeRegion } from '@atoll/client/admin';
+import { awaitConvergence, joinRegion, readTopology, removeRegion, revokeEscrow } from '@atoll/client/admin';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
 import { compiledModule } from '../paths.js';
-import { openFaultHarness } from './faults/fault-harness.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { startSideStack, systems } from './side-stack.js';
 import { until } from './until.js';
 
@@ -51,6 +52,34 @@ async function startRegions(context: TestContext, stack: StackDescriptor, region
   return { suite, atoll, at, addView, views, health, hasStopped, loseDatabase };
 }
 
+/** A bounded counter with 9 units, of which eu, us and ap have 3 each. */
+async function newStock(suite: FaultHarness, id: string) {
+  const stock = { type: 'stock', id };
+  const change = (region: string, operations: readonly FieldOperation[], mutationId: string) =>
+    suite.client(region).change(stock, { operations }, { mutationId, maxWaitMillis: 20_000 });
+  const shares = ['us', 'ap'].map((to) => ({ field: 'units', op: 'transfer', to, by: 3 }));
+  await change('eu', [{ field: 'units', op: 'increment', by: 9 }, ...shares], newMutationId('eu'));
+  const sale = (by: number): readonly FieldOperation[] => [{ field: 'units', op: 'spend', by }];
+  const mutationId = newMutationId('eu');
+  return {
+    sellInEu: () => change('eu', sale(2), mutationId),
+    retryInAp: () =>
+      suite
+        .client('ap')
+        .change(stock, { operations: sale(2) }, { mutationId, acks: 'majority', maxWaitMillis: 20_000 }),
+    /** The sale of 2 counts once: us sells exactly 7 more. */
+    async expectSevenLeft(): Promise<void> {
+      expect(await awaitConvergence(suite.clients, patient.millisMax)).toEqual([]);
+      for (const client of suite.clients)
+        expect((await client.read(stock)).value, client.region).toMatchObject({ units: { value: 7 } });
+      await change('us', sale(7), newMutationId('us'));
+      await expect(change('us', sale(1), newMutationId('us'))).rejects.toMatchObject({
+        code: 'insufficient_rights',
+      });
+    },
+  };
+}
+
 it.concurrent(
   'a region with an empty database stops, and after one command has its data again (INV-8)',
   async (context) => {
@@ -79,7 +108,7 @@ it.concurrent(
 );
 
 it.concurrent(
-  'a half removal is taken back, and the other regions continue without a destroyed one, also when one loses its database',
+  'a half removal is taken back; the others continue without a destroyed region, also when one loses its database, and keep retried sales (INV-9)',
   async (context) => {
     const regions = ['us', 'eu', 'ap'];
     const { suite, atoll, at, addView, views, hasStopped, loseDatabase } = await startRegions(
@@ -96,6 +125,20 @@ it.concurrent(
         const removal = await removeRegion(at(from), { region: 'eu', dryRun: false }).catch(() => undefined);
         return removal?.state === state;
       }, patient);
+    const revoke = () => revokeEscrow(at('us'), { from: 'eu', dryRun: false });
+    /** The last writes of eu reach its own Kafka, and no other region. */
+    const destroyEuAfter = async <Written>(write: () => Promise<Written>): Promise<Written> => {
+      expect(await awaitConvergence(suite.clients, patient.millisMax)).toEqual([]);
+      const links = ['us', 'ap'].flatMap((other) => [
+        suite.stack.link('eu', other),
+        suite.stack.link(other, 'eu'),
+      ]);
+      await Promise.all(links.map((link) => link.cut('both', { mode: 'reset' })));
+      const written = await write();
+      await suite.shutDown('eu');
+      await Promise.all(links.map((link) => link.heal()));
+      return written;
+    };
 
     // The removal reaches only us. Then eu returns, and accepts a write.
     for (const region of ['us', 'ap']) await addView(region);
@@ -121,15 +164,9 @@ it.concurrent(
       code: 'precondition_failed',
     });
 
-    // The last write of eu reaches no other region.
-    const links = ['us', 'ap'].flatMap((other) => [
-      suite.stack.link('eu', other),
-      suite.stack.link(other, 'eu'),
-    ]);
-    await Promise.all(links.map((link) => link.cut('both', { mode: 'reset' })));
-    const { session } = await addView('eu');
-    await suite.shutDown('eu');
-    await Promise.all(links.map((link) => link.heal()));
+    const revoked = await newStock(suite, 'revoked');
+    const { session } = await destroyEuAfter(() => revoked.sellInEu().then(() => addView('eu')));
+    await revoked.retryInAp();
 
     await loseDatabase('us');
     const plan = at('us').post('/v1/admin/region/join', { dryRun: true });
@@ -142,6 +179,7 @@ it.concurrent(
     expect(await views('us')).toBe(3);
 
     for (const region of ['us', 'ap']) await hasRemoved(region, 'removed');
+    await until(async () => (await revoke()).found === 0, patient);
     // A client that had seen the write learns once that it is lost.
     for (const region of ['us', 'ap']) {
       const refused = await at(region)
@@ -160,6 +198,18 @@ it.concurrent(
     await join('eu');
     for (const region of regions) await addView(region);
     for (const region of regions) await until(async () => (await views(region)) === 6, patient);
+    await revoked.expectSevenLeft();
+
+    // Without a removal the escrow is not revoked, because the first copy of the sale returns from the Kafka of eu.
+    const kept = await newStock(suite, 'kept');
+    await destroyEuAfter(kept.sellInEu);
+    await kept.retryInAp();
+    await vi.waitFor(() => expect(revoke()).rejects.toThrow(/atoll region remove eu/), {
+      timeout: patient.millisMax,
+    });
+    await loseDatabase('eu');
+    await join('eu');
+    await kept.expectSevenLeft();
 
     // eu is closed for good, and the settings do not name it any more.
     await suite.takeOut('eu');
