@@ -1,6 +1,7 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Declarations } from '../declarations/build-declarations.js';
 import type { OwnedShards } from '../executor/build-executor.js';
+import type { History } from '../history/build-history.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
@@ -23,6 +24,7 @@ export function buildEscrow(
     owned: { workQueue },
     memory: { cache, entities },
     declarations: { protocolVersions },
+    history: { outdatedEntities },
     replication: { ackTracker, peerTracker, stable },
     antiEntropy: { antiEntropy, escrowKnowledge },
     requests,
@@ -31,6 +33,7 @@ export function buildEscrow(
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
     readonly declarations: Declarations;
+    readonly history: History;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly requests: PeerRequests;
@@ -58,7 +61,7 @@ export function buildEscrow(
     ownCommands,
     protocolVersions,
   });
-  const expiry = new ReservationExpiry(context, { workQueue, ownCommands });
+  const expiry = new ReservationExpiry(context, { workQueue, ownCommands, outdatedEntities });
   const runnable: Runnable = {
     start: () => expiry.start(),
     async stop() {

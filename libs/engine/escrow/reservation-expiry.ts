@@ -7,6 +7,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import type { OutdatedEntities } from '../history/outdated-entities.js';
 import { Signal } from '../runtime/signal.js';
 import type { EntityRow } from '../ports/event-log.js';
 import { escrowFields } from '../shard/escrow-fields.js';
@@ -18,6 +19,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface ReservationExpiryParts {
   readonly workQueue: WorkQueue;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
+  readonly outdatedEntities: Pick<OutdatedEntities, 'mayExist'>;
 }
 
 interface OpenReservation {
@@ -52,7 +54,7 @@ export class ReservationExpiry {
   ) {}
 
   start(): void {
-    if (this.typesWithCounters().length > 0) this.running = this.run();
+    this.running = this.run();
   }
 
   async stop(): Promise<void> {
@@ -99,7 +101,9 @@ export class ReservationExpiry {
   private async run(): Promise<void> {
     while (!this.stopping) {
       try {
-        if (this.needsScan && this.open.size < rememberedMax / 2) await this.scan();
+        // An outdated state does not show the reservations of a revised field.
+        const canScan = this.open.size < rememberedMax / 2 && !this.parts.outdatedEntities.mayExist;
+        if (this.needsScan && canScan) await this.scan();
         await this.cancelDue();
       } catch (error) {
         if (!isStorageError(error)) throw error;
@@ -114,7 +118,8 @@ export class ReservationExpiry {
   private pauseMillis(): number {
     let soonest = Infinity;
     for (const { untilMillis } of this.open.values()) soonest = Math.min(soonest, untilMillis);
-    return Math.max(1, Math.min(pauseMillisMax, soonest - this.context.clock.wallMillis()));
+    const millisMax = this.needsScan ? retryMillis : pauseMillisMax;
+    return Math.max(1, Math.min(millisMax, soonest - this.context.clock.wallMillis()));
   }
 
   private async cancelDue(): Promise<void> {

@@ -8,6 +8,8 @@ import { EntityCheckpoints } from './entity-checkpoints.js';
 import { MutationLogCleaner } from './mutation-log-cleaner.js';
 import { OutdatedEntities } from './outdated-entities.js';
 
+export type History = ReturnType<typeof buildHistory>;
+
 /** Works on what is stored, outside of batches: makes checkpoints, computes outdated entities again, deletes old mutation records. */
 export function buildHistory(
   context: RegionContext,

@@ -17,6 +17,7 @@ const pageRows = 200;
 export class OutdatedEntities {
   private readonly checks: Interval;
   private needsScan = false;
+  private isScanning = false;
 
   constructor(
     private readonly context: RegionContext,
@@ -38,15 +39,26 @@ export class OutdatedEntities {
     this.needsScan = true;
   }
 
+  /** Whether stored states of the owned shards may still lack a field that has a new revision. */
+  get mayExist(): boolean {
+    return (this.needsScan || this.isScanning) && this.revisedTypes().length > 0;
+  }
+
+  private revisedTypes(): readonly EntityType[] {
+    return [...this.context.userTypes.values()].filter(hasReplacedPolicy);
+  }
+
   private async check(): Promise<void> {
     if (!this.needsScan) return;
     this.needsScan = false;
-    const types = [...this.context.userTypes.values()].filter(hasReplacedPolicy);
+    this.isScanning = true;
     try {
-      for (const type of types) await this.scan(type);
+      for (const type of this.revisedTypes()) await this.scan(type);
     } catch (error) {
       if (!isStorageError(error)) throw error;
       this.needsScan = true;
+    } finally {
+      this.isScanning = false;
     }
   }
 

@@ -1,5 +1,12 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { addWinsSet, counter, custom, lastWriterWins, multiValue } from '@atoll/core/crdt/policies.js';
+import {
+  addWinsSet,
+  boundedCounter,
+  counter,
+  custom,
+  lastWriterWins,
+  multiValue,
+} from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
@@ -70,6 +77,22 @@ describe('after a revision of a field, without a further write', () => {
     await deploy('ap', addWinsSet());
     for (const region of ['us', 'eu']) await deploy(region, addWinsSet());
     await expectTags(['red']);
+  });
+
+  it('a reservation of a bounded counter expires', async () => {
+    world.links.isolate('eu', regions);
+    await deploy('us', boundedCounter({ min: 0 }));
+    await deploy('eu', counter());
+    const reserve = { field: 'tags', op: 'reserve', by: 5, forMillis: 20_000 };
+    await write('us', { field: 'tags', op: 'increment', by: 5 }, reserve);
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    await deploy('eu', boundedCounter({ min: 0 }));
+    const tags = async (): Promise<unknown> =>
+      (await world.run(world.region('us').read(note, wait))).value?.tags;
+    expect(await tags()).toEqual({ value: 0, escrowHere: 0, reserved: 5 });
+    await world.clock.advance(reserve.forMillis);
+    expect(await tags()).toEqual({ value: 5, escrowHere: 5 });
   });
 
   it('all regions name the new policy in a conflict', async () => {
