@@ -172,6 +172,17 @@ export interface Sibling {
 }
 
 /**
+ * Changes that discard concurrent commands: the revocations of a bounded counter. Unlike a removal, such a change can alter
+ * what it has seen. It discards a command of which it has seen only a duplicate, or another discarding change, whose
+ * commands then count again. Checkpoints have to know that (§4).
+ */
+export interface Discarding<State, Change> {
+  isDiscarding(change: Change): boolean;
+  /** The events whose discarding changes are in effect. */
+  eventsIn(state: State): readonly Dot[];
+}
+
+/**
  * The merge policy of one field. All functions are pure and never change their arguments.
  *
  * The life of a change: `decide` turns an operation into a change, once, in the region that accepts the command. Every
@@ -201,6 +212,8 @@ export interface MergePolicy<State = unknown, Change = unknown> {
   readonly resetsOnDelete?: boolean;
   /** Operations that only regions may send, not clients. Default: none. */
   readonly internalOperations?: ReadonlySet<string>;
+  /** Only for a policy in which a change can discard other commands. */
+  readonly discarding?: Discarding<State, Change>;
 
   initial(): State;
 

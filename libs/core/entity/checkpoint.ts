@@ -1,4 +1,4 @@
-import { dotKey, type Actor } from '../clocks/dot.js';
+import { dotKey, type Actor, type Dot } from '../clocks/dot.js';
 import {
   covers,
   decodeVector,
@@ -12,10 +12,7 @@ import {
   type VersionVector,
 } from '../clocks/version-vector.js';
 import { commandKey, groupIntoCommands, withWholeCommands } from '../crdt/duplicates.js';
-import { isBoundedCounter } from '../crdt/escrow/bounded-counter.js';
-import type { Escrow } from '../crdt/escrow/escrow.js';
-import type { CompletedRevocation } from '../crdt/escrow/revocation.js';
-import { needsRebuild } from '../crdt/policy.js';
+import { needsRebuild, type AnyPolicy } from '../crdt/policy.js';
 import { storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
 import { getOrPut } from '../encoding/collections.js';
@@ -60,23 +57,10 @@ export function canRebuildFrom(
   { state, known }: Checkpoint,
   events: readonly Event[],
 ): boolean {
-  // A revocation can also change the state through a known event: it discards another revocation, or a command whose
-  // duplicate is in the state.
-  const mustHaveSeen = (event: Event): VersionVector => (revokes(type, event) ? known : state.seen);
+  const mustHaveSeen = (event: Event): VersionVector => (discardsSomething(type, event) ? known : state.seen);
   return (
     covers(lastOf(events, state.seen), known) &&
     events.every((event) => includes(known, event.dot) || covers(event.context, mustHaveSeen(event)))
-  );
-}
-
-function revokes(type: EntityType, event: Event): boolean {
-  const changes = event.changes.filter(({ field }) => isBoundedCounter(fieldOf(type, field).policy));
-  return removesSomething(type, { kind: 'update', changes });
-}
-
-function revocationsIn(type: EntityType, { fields }: EntityState): readonly CompletedRevocation[] {
-  return [...fields].flatMap(([name, field]) =>
-    isBoundedCounter(fieldOf(type, name).policy) ? (field as Escrow).revocations.completed : [],
   );
 }
 
@@ -96,60 +80,114 @@ export interface PageRequest {
   readonly limit: number;
 }
 
+/** A computation that reads stored events. It yields a request for each page, so that each of its steps is short. */
+type Reading<Result> = Generator<PageRequest, Result, readonly Event[]>;
+
+/** What the steps of `advanceCheckpoint` have in common. */
+interface Advance extends CheckpointTarget {
+  readonly type: EntityType;
+  /** The applied and the pending events. */
+  readonly known: VersionVector;
+  readonly pageSize: number;
+}
+
 /**
- * Moves a checkpoint forward. Reads one page of events after another, so that each step is short.
+ * Moves a checkpoint forward. An event can be added when all events are at hand that may remove a part of it:
+ *
+ * 1. Add the events that all unread events have seen. Usually these are all.
+ * 2. Otherwise regions wrote concurrently for more than a page. Read the rest of the log, and keep its removals.
+ * 3. Add the remaining events, without what these remove.
  *
  * @param pageSize events of each actor
  */
 export function* advanceCheckpoint(
   type: EntityType,
   from: Checkpoint,
-  { current, pending, ...target }: CheckpointTarget,
+  { upTo, current, pending }: CheckpointTarget,
   pageSize: number,
-): Generator<PageRequest, Checkpoint, readonly Event[]> {
-  const revocations = revocationsIn(type, current);
-  // A later revocation can discard a revocation that it has not seen, and a command of which it has seen only a duplicate.
-  const areFinal = revocations.every(({ dot }) => includes(target.upTo, dot));
-  const upTo = areFinal ? withWholeCommands(target.upTo, current.copies) : emptyVector;
+): Reading<Checkpoint> {
   const known = lastOf(pending, current.seen);
-  const retried = new Set(pending.map(commandKey));
-  /** Events of later pages that matter for earlier ones. Absent while all unread events have seen what the state gets. */
-  let later: Event[] | undefined;
-  let { state } = from;
-  for (let limit = pageSize; ;) {
-    const page = yield { above: state.seen, limit };
-    const unread = lastOfFullStreams(page, limit);
-    const end = new Map(unread.map(({ dot }) => [dot.actor, dot.seq]));
-    const read = new Map([...upTo].map(([actor, seq]) => [actor, Math.min(seq, end.get(actor) ?? seq)]));
-    const events = [...page, ...pending, ...(later ?? [])].filter(({ dot }) => includes(known, dot));
-    // An unread revocation can discard a command of which it has seen a duplicate.
-    const mayBeRevoked = unread.length > 0 && revocations.length > 0;
-    const certain = later ? read : mayBeRevoked ? emptyVector : seenByAll(unread, read, state.seen);
-    const next = stateAfter(type, events, certain, state);
-    const isLeft = page.some(({ dot }) => includes(upTo, dot) && !includes(next.seen, dot));
-    if (unread.length === 0 || (covers(read, upTo) && (later || !isLeft))) return { state: next, known };
-    if (next !== state) limit = pageSize;
-    else if (later) limit *= 4;
-    else {
-      later = [];
-      for (let above = state.seen, events = page; lastOfFullStreams(events, limit).length > 0;) {
-        above = lastOf(events, above);
-        events = yield { above, limit };
-        // Other stored events may be quarantined, with fields that the type lacks.
-        for (const event of events.filter(({ dot }) => includes(known, dot)))
-          if (
-            removesSomething(type, event) ||
-            current.copies.has(dotKey(event.dot)) ||
-            retried.has(commandKey(event))
-          )
-            later.push(event);
-      }
-    }
+  const discarding = discardingEventsIn(type, current);
+  // Such an event can be discarded itself, until all other events have seen it.
+  if (!discarding.every((dot) => includes(upTo, dot))) return { state: from.state, known };
+  const advance = { type, upTo: withWholeCommands(upTo, current.copies), current, pending, known, pageSize };
+  // Step 1 does not hold for a discarding event, which can alter what it has seen.
+  const { state, isComplete } =
+    discarding.length === 0
+      ? yield* addSeenEvents(advance, from.state)
+      : { state: from.state, isComplete: false };
+  if (isComplete) return { state, known };
+  const removals = yield* readRemovals(advance, state.seen);
+  return { state: yield* addRemainingEvents(advance, state, removals), known };
+}
+
+function* addSeenEvents(
+  advance: Advance,
+  from: EntityState,
+): Reading<{ readonly state: EntityState; readonly isComplete: boolean }> {
+  const { type, upTo, pending, pageSize } = advance;
+  for (let state = from; ;) {
+    const { events, unread, readUpTo } = yield* readPage(advance, { above: state.seen, limit: pageSize });
+    const next = stateAfter(type, [...events, ...pending], seenByAll(unread, readUpTo, state.seen), state);
+    const isLeft = events.some(({ dot }) => includes(upTo, dot) && !includes(next.seen, dot));
+    const isComplete = unread.length === 0 || (covers(readUpTo, upTo) && !isLeft);
+    if (isComplete || next === state) return { state: next, isComplete };
     state = next;
   }
 }
 
-/** The last event of each actor that has as many as the page can hold. It stands for the unread ones, which have seen more. */
+/** The events above a vector that can remove what others contribute. A copy of a retried command can replace another copy. */
+function* readRemovals(advance: Advance, from: VersionVector): Reading<readonly Event[]> {
+  const { type, current, pending, pageSize } = advance;
+  const pendingCommands = new Set(pending.map(commandKey));
+  const isRetried = (event: Event): boolean =>
+    current.copies.has(dotKey(event.dot)) || pendingCommands.has(commandKey(event));
+  const removals: Event[] = [];
+  for (let above = from; ;) {
+    const { events, unread } = yield* readPage(advance, { above, limit: pageSize });
+    for (const event of events) if (removesSomething(type, event) || isRetried(event)) removals.push(event);
+    if (unread.length === 0) return removals;
+    above = lastOf([...events, ...unread], above);
+  }
+}
+
+function* addRemainingEvents(
+  advance: Advance,
+  from: EntityState,
+  removals: readonly Event[],
+): Reading<EntityState> {
+  const { type, upTo, pending, pageSize } = advance;
+  for (let state = from, limit = pageSize; ;) {
+    const { events, readUpTo } = yield* readPage(advance, { above: state.seen, limit });
+    const next = stateAfter(type, [...events, ...pending, ...removals], readUpTo, state);
+    if (covers(readUpTo, upTo)) return next;
+    // A retried command needs what all of its copies had seen, which can be beyond the page.
+    limit = next === state ? 4 * limit : pageSize;
+    state = next;
+  }
+}
+
+interface Page {
+  /** Only known events. Others may be quarantined, with fields that the type lacks. */
+  readonly events: readonly Event[];
+  /** The last event of each actor that may have further ones. It stands for these, which have seen more. */
+  readonly unread: readonly Event[];
+  /** The part of `upTo` that ends within this page. */
+  readonly readUpTo: VersionVector;
+}
+
+function* readPage({ upTo, known }: Advance, request: PageRequest): Reading<Page> {
+  const stored = yield request;
+  const unread = lastOfFullStreams(stored, request.limit);
+  const end = lastOf(unread, emptyVector);
+  return {
+    events: stored.filter(({ dot }) => includes(known, dot)),
+    unread,
+    readUpTo: new Map([...upTo].map(([actor, seq]) => [actor, Math.min(seq, end.get(actor) ?? seq)])),
+  };
+}
+
+/** The last event of each actor that has as many as the page can hold. */
 function lastOfFullStreams(page: readonly Event[], limit: number): readonly Event[] {
   const streams = new Map<Actor, Event[]>();
   for (const event of page) getOrPut(streams, event.dot.actor, () => []).push(event);
@@ -221,11 +259,30 @@ function checkpointVector(events: readonly Event[], upTo: VersionVector, from: V
 }
 
 /** Whether an event can remove what earlier or concurrent events contribute. */
-function removesSomething(type: EntityType, { kind, changes }: Pick<Event, 'kind' | 'changes'>): boolean {
-  if (kind === 'delete') return true;
+function removesSomething(type: EntityType, event: Event): boolean {
+  return (
+    event.kind === 'delete' ||
+    hasChange(type, event, (policy, change) => policy.scopeOf(change).removes !== 'nothing')
+  );
+}
+
+function discardsSomething(type: EntityType, event: Event): boolean {
+  const changes = event.changes.filter(({ field }) => fieldOf(type, field).policy.discarding);
+  return hasChange(type, { changes }, (policy, change) => policy.discarding?.isDiscarding(change) === true);
+}
+
+function hasChange(
+  type: EntityType,
+  { changes }: Pick<Event, 'changes'>,
+  isWanted: (policy: AnyPolicy, change: unknown) => boolean,
+): boolean {
   return changes.some(({ field, change: json }) => {
     const { policy } = fieldOf(type, field);
     const change: unknown = policy.readChange(json);
-    return change !== undefined && policy.scopeOf(change).removes !== 'nothing';
+    return change !== undefined && isWanted(policy, change);
   });
+}
+
+function discardingEventsIn(type: EntityType, { fields }: EntityState): readonly Dot[] {
+  return [...fields].flatMap(([name, state]) => fieldOf(type, name).policy.discarding?.eventsIn(state) ?? []);
 }

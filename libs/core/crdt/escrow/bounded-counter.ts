@@ -97,6 +97,10 @@ export function boundedCounter(
     replacesObserved: false,
     resetsOnDelete: true,
     internalOperations,
+    discarding: {
+      isDiscarding: ({ action }) => action.kind === 'revoke',
+      eventsIn: ({ revocations }) => revocations.completed.map(({ dot }) => dot),
+    },
     bounds,
     initialEscrow: initial,
     ...(leaseMillis !== undefined && { leaseMillis }),
