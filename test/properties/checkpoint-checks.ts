@@ -1,13 +1,14 @@
-import { dotKey } from '@atoll/core/clocks/dot.js';
 import {
   covers,
   emptyVector,
+  encodeVector,
   includes,
   meet,
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import {
@@ -19,7 +20,7 @@ import {
   type Checkpoint,
   type CheckpointTarget,
 } from '@atoll/core/entity/checkpoint.js';
-import type { EntityState } from '@atoll/core/entity/entity-state.js';
+import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
@@ -55,9 +56,15 @@ export function checkCheckpoints(
   const random = randomBelow(seed);
   const order = [...new Set(inRandomOrder(events, seed))];
   let stored = emptyCheckpoint;
+  // Most of the time goes into rebuilds, and a log is often needed several times.
+  const states = new Map<string, EntityState>();
+  const stateOf = (log: readonly Event[]): EntityState =>
+    getOrPut(states, canonicalText(encodeVector(lastOf(log))), () => rebuildFromLog(type, log));
   const compare = (checkpoint: Checkpoint, log: readonly Event[]): void => {
+    // Both sides would be the same computation.
+    if (checkpoint.state === emptyEntity) return;
     const later = above(log, checkpoint.state.seen);
-    expectSame(rebuildFromLog(type, later, checkpoint.state), rebuildFromLog(type, log));
+    expectSame(rebuildFromLog(type, later, checkpoint.state), stateOf(log));
     if (checkpoint.state.events > 0 && later.length > 0) counts.partial += 1;
     if (checkpoint.state.copies.size > 0) counts.copies += 1;
     if (later.some(({ context }) => !covers(context, checkpoint.state.seen))) counts.concurrent += 1;
@@ -67,7 +74,7 @@ export function checkCheckpoints(
     const missing = order.slice(applied);
     const seen = lastOf(log);
     const [from, pageSize] = [stored, 1 + random(9)];
-    const target = () => ({ current: rebuildFromLog(type, log), from, pageSize });
+    const target = () => ({ current: stateOf(log), from, pageSize });
     if (random(4) === 0) {
       const upTo = missing.reduce((vector, { context }) => meet(vector, context), seen);
       const next = advanced(type, log, { ...target(), upTo, pending: [] });
@@ -114,10 +121,8 @@ export function advanced(
   }
 }
 
-const above = (events: readonly Event[], vector: VersionVector): readonly Event[] => {
-  const found = new Map(events.map((event) => [dotKey(event.dot), event]));
-  return [...found.values()].filter(({ dot }) => !includes(vector, dot));
-};
+const above = (events: readonly Event[], vector: VersionVector): readonly Event[] =>
+  events.filter(({ dot }) => !includes(vector, dot));
 
 function lastOf(events: readonly Event[], before = emptyVector): VersionVector {
   return events.reduce((vector, { dot }) => withDot(vector, dot), before);

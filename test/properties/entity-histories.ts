@@ -6,6 +6,7 @@ import {
   emptyVector,
   includes,
   meet,
+  withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { unreadValues } from '@atoll/core/conflicts/unread-values.js';
@@ -156,7 +157,8 @@ interface Region {
   seq: number;
   clock: HybridClock;
   wallMillis: number;
-  state: EntityState;
+  /** `undefined` while it has to be rebuilt. That waits until the region decides a command, because it is slow. */
+  state: EntityState | undefined;
   /** The version vector after each event, oldest first. A client may have read any of them. */
   readonly read: VersionVector[];
   readonly log: Event[];
@@ -243,7 +245,8 @@ function createEvent(
   isReuse: boolean,
 ): Event | undefined {
   if (!isReuse && region.log.some(({ mutation }) => mutation.id === command.mutation)) return undefined;
-  const context = region.state.seen;
+  const state = (region.state ??= rebuildFromLog(type, region.log));
+  const context = state.seen;
   const lag = command.observedLag;
   const read = lag === undefined ? undefined : region.read[Math.max(0, region.read.length - 1 - lag)];
   const observed = read === undefined ? {} : { observed: meet(read, context) };
@@ -252,16 +255,11 @@ function createEvent(
   const time = { ...clock, actor: region.actor };
   const stamp = { dot, time, context, ...observed };
   const { kind, operations } = command;
-  const decided = decideChange(
-    type,
-    region.state,
-    { kind, operations, hasObserved: read !== undefined },
-    stamp,
-  );
+  const decided = decideChange(type, state, { kind, operations, hasObserved: read !== undefined }, stamp);
   if (decided.kind === 'rejected') return undefined;
   region.clock = clock;
   region.seq += 1;
-  const unread = unreadValues(type, region.state, { ...stamp, changes: decided.changes });
+  const unread = unreadValues(type, state, { ...stamp, changes: decided.changes });
   const event: Event = {
     shard: 0,
     prev: '',
@@ -288,10 +286,10 @@ function receive(type: EntityType, from: Region, to: Region, count: number): voi
 }
 
 function apply(type: EntityType, region: Region, event: Event): void {
-  const applied = applyEvent(type, region.state, event, copiesAmong(region.log, event));
+  const applied = region.state && applyEvent(type, region.state, event, copiesAmong(region.log, event));
   region.log.push(event);
-  region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(type, region.log);
-  region.read.push(region.state.seen);
+  region.state = applied?.kind === 'applied' ? applied.state : undefined;
+  region.read.push(withDot(region.read.at(-1) ?? emptyVector, event.dot));
 }
 
 /** The dots of the other events of the same command. */

@@ -29,6 +29,14 @@ const exchange: readonly HistoryStep[] = [0, 1, 2, 3, 0, 1, 2].map((from) => ({
   count: 1_000,
 }));
 
+/** With a lease, only a delete can have copies. Random steps rarely bring one into a checkpoint. */
+const retriedDelete: readonly CounterStep[] = [
+  { kind: 'delete', region: 0 },
+  { kind: 'retry', region: 1, command: 0 },
+  { kind: 'gossip', without: 3, count: 30 },
+  { kind: 'gossip', without: 3, count: 30 },
+];
+
 function typeOf(name: string, policy: AnyPolicy, onDelete: DeleteRule): EntityType {
   const fields = new Map([[name, { policy }]]);
   return { name: 'sample', schemaVersion: 1, onDelete, consistency: 'eventual', fields };
@@ -94,7 +102,12 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
       const type = typeOf(counterField, boundedCounter({ min: 0, max: 30 }, options), onDelete);
       checkHistories(
         type,
-        counterSteps(60).map((steps) => playCounterSteps(type, steps).events),
+        fc
+          .oneof(
+            { weight: 7, arbitrary: counterSteps(60) },
+            { weight: 1, arbitrary: counterSteps(60).map((steps) => [...retriedDelete, ...steps]) },
+          )
+          .map((steps) => playCounterSteps(type, steps).events),
       );
     },
   );
