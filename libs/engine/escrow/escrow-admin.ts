@@ -9,7 +9,7 @@ import type { EntityRow } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { FieldOperation, EscrowHolding, EscrowOperationResult } from '../ports/service.js';
 import type { RequestRouter } from '../protocol/request-router.js';
-import { escrowFields, escrowOfRegion, isRemovalComplete } from '../shard/escrow-fields.js';
+import { escrowFields, escrowOfRegion, isRevocable } from '../shard/escrow-fields.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
@@ -105,7 +105,7 @@ export class EscrowAdmin {
   }
 
   private async isRemoved(region: string): Promise<boolean> {
-    return (await this.context.log.owners()).every(({ actors }) => isRemovalComplete(actors, region));
+    return (await this.context.log.owners()).every(({ actors }) => isRevocable(actors, region));
   }
 
   private async forEach(

@@ -23,7 +23,7 @@ import { hasUnreadable } from './readable-history.js';
 import type { ShardWork } from './take-batch.js';
 import { partsOf } from '../shard/prepared-command.js';
 import { eventsOf, type Work } from './work-items.js';
-import { isRemovalComplete } from '../shard/escrow-fields.js';
+import { isRevocable } from '../shard/escrow-fields.js';
 import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { memoryOfEvent } from '../runtime/memory-size.js';
@@ -152,7 +152,7 @@ export class BatchLoader {
         const known = knowledge.actorOf(region);
         return known && (shard.actors.successions.get(region)?.actor ?? known);
       },
-      isRemoved: (region) => isRemovalComplete(shard.actors, region) && hasAppliedAllOf(shard, region),
+      isRemoved: (region) => isRevocable(shard.actors, region) && hasAppliedAllOf(shard, region),
       allRegions: this.context.allRegions,
       isFirm: (dot) => knowledge.escrow.isFirm(shard.shard, dot),
       lastSeqs: shard.actors.lastSeqs,

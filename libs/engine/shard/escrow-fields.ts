@@ -56,7 +56,7 @@ export function pendingRevocations(type: EntityType, state: EntityState): readon
 }
 
 /** Whether a shard stores all events of a region that it ever will. Only then may an operator revoke its escrow (ADR 0012). */
-export function isRemovalComplete({ removed }: ShardActors, region: string): boolean {
+export function isRevocable({ removed }: ShardActors, region: string): boolean {
   return removed.get(region)?.isComplete === true;
 }
 
