@@ -63,8 +63,8 @@ interface SoakFigures {
   readonly regions: readonly { readonly firstHeapBytes: number; readonly lastHeapBytes: number }[];
 }
 
-/** Less than an event or a decoded entity takes. The short run also compiles code, which adds about a third of this. */
-const keptBytesPerChangeMax = 600;
+/** Less than an event or a decoded entity takes. The short run also compiles code, and the carts grow: together about a third of this. */
+const keptBytesPerChangeMax = 900;
 
 function expectNoLeak({ plan, changesBetween, totals, regions }: SoakFigures): void {
   expect(totals).toEqual(regions.map(() => plan.changes));

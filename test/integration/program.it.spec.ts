@@ -124,7 +124,13 @@ describe.concurrent('the program of a region', () => {
   it('gives its heap half of the memory that the setting names', async ({ start }) => {
     const started = start({ ATOLL_MEMORY_MEBIBYTES: '600' });
     await readyLine(started);
-    const { stdout } = await promisify(execFile)('ps', ['-ww', '-o', 'args=', '-p', String(started.child.pid)]);
+    const { stdout } = await promisify(execFile)('ps', [
+      '-ww',
+      '-o',
+      'args=',
+      '-p',
+      String(started.child.pid),
+    ]);
     expect(stdout.match(/--max-old-space-size=\d+/g)).toEqual(['--max-old-space-size=300']);
   });
 

@@ -171,6 +171,10 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: ['leader'],
   },
   cache_bytes: { help: 'Memory of cached entities, with their events that are not stable', labels: [] },
+  cache_unstable_bytes: {
+    help: 'Memory of these events. It grows while a region is down, up to a limit',
+    labels: [],
+  },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
   writes_failing: {
     help: '1 while the database stores nothing of what this process commits, or has lost events. The process is not ready then',

@@ -71,6 +71,7 @@ export type GaugeName =
   | 'owned_shards'
   | 'strong_shards'
   | 'cache_bytes'
+  | 'cache_unstable_bytes'
   | 'isolated'
   | 'writes_failing'
   | 'clock_out_of_bounds'

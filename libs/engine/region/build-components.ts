@@ -164,6 +164,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const status = new StatusReader(context, {
     operations,
+    cache: memory.cache,
     workQueue,
     receiver,
     publisher,

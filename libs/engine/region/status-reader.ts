@@ -11,11 +11,13 @@ import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { LinkStatus, LocalStatus, ServiceStatus } from '../ports/service.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import type { EntityCache } from '../shard/entity-cache.js';
 import type { OperationsReader } from './operations-reader.js';
 import type { ProtocolVersions } from '../declarations/protocol-versions.js';
 
 export interface StatusReaderParts {
   readonly workQueue: WorkQueue;
+  readonly cache: Pick<EntityCache, 'tailBytes'>;
   readonly receiver: Pick<Receiver, 'blockedAt'>;
   readonly publisher: Publisher;
   readonly antiEntropy: AntiEntropy;
@@ -50,6 +52,7 @@ export class StatusReader {
     telemetry.gauge('commands_in_flight', commands);
     telemetry.gauge('command_queue', workQueue.depths.commands);
     telemetry.gauge('apply_queue_bytes', workQueue.depths.eventBytes);
+    telemetry.gauge('cache_unstable_bytes', this.parts.cache.tailBytes);
     await cursors.readOthers(0);
     const { region, actor, shards } = log.identity;
     const owned = workQueue.owned();

@@ -68,6 +68,10 @@ export class SecondChanceCache<T extends CacheEntry> {
     return slot.entry;
   }
 
+  *values(): Generator<T, void> {
+    for (const { entry } of this.slots.values()) yield entry;
+  }
+
   /** @returns the removed entries with their keys */
   removeWhere(matches: (entry: T) => boolean): readonly (readonly [string, T])[] {
     const removed: [string, T][] = [];

@@ -66,9 +66,11 @@ test('frees the tails of entities that are not written again, when they have bec
   const { bytes } = cache;
   cache.dropStableTails();
   expect(cache.bytes).toBe(bytes);
+  expect(cache.tailBytes).toBeGreaterThan(unstable.tailBytes);
   stable.set(second.dot.actor, second.dot.seq);
   cache.dropStableTails();
   expect(cache.bytes).toBeLessThan(bytes - unstable.tailBytes);
+  expect(cache.tailBytes).toBe(0);
   for (const id of ['decoded', 'encoded'])
     expect(cache.get(id)).toMatchObject({ tail: [], tailAbove: state.seen });
 });

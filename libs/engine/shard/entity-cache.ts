@@ -157,6 +157,14 @@ export class EntityCache {
     return this.decoded.bytes + this.withTail.bytes + this.encoded.bytes;
   }
 
+  /** Memory of all tails. It visits the entities that may have one. */
+  get tailBytes(): number {
+    let bytes = 0;
+    for (const part of [this.decoded, this.withTail])
+      for (const { tailBytes = 0 } of part.values()) bytes += tailBytes;
+    return bytes;
+  }
+
   private removeEncoded(key: string): EncodedEntity | undefined {
     return this.encoded.remove(key) ?? this.withTail.remove(key);
   }

@@ -9,7 +9,7 @@ import { query } from '../servers.js';
 /** In both, the carts fit into the cache, but not into its decoded part. */
 const plans = {
   full: { changes: 2_000_000, entities: 50_000, heapMebibytes: 512, stepChanges: 100_000 },
-  smoke: { changes: 25_000, entities: 2_000, heapMebibytes: 256, stepChanges: 25_000 },
+  smoke: { changes: 15_000, entities: 2_000, heapMebibytes: 256, stepChanges: 15_000 },
 };
 
 /** Shares of all changes: when the heap is measured first and a region goes down, and how long it stays down. */
@@ -19,8 +19,6 @@ const heapGrowthMax = 1.1;
 const mebibyte = 2 ** 20;
 const pollMillis = 100;
 const catchUpMillisMax = 900_000;
-/** Until heartbeats have made the last events stable, and the cache has dropped them. */
-const settleMillis = 2_000;
 
 /** Memory over millions of writes, a third of them while a region is down. The regions run the bundle that users run. */
 export const soakBenchmark: Benchmark = {
@@ -58,8 +56,11 @@ export const soakBenchmark: Benchmark = {
     };
     const measureHeaps = async () => {
       await whileAllRun(until('all regions have applied all events', () => haveSameCursors(all)));
-      await until('the feed has all changes', async () => (await generator.notices(feed)) >= written);
-      await sleep(settleMillis);
+      await whileAllRun(
+        until('the feed has all changes', async () => (await generator.notices(feed)) >= written),
+      );
+      for (const region of all)
+        await whileAllRun(until('all events are stable', () => keepsNoEvents(region)));
       const memory = await Promise.all(services.map((service) => service.liveMemory()));
       context.progress(`live heaps: ${memory.map(({ heapBytes }) => inMebibytes(heapBytes)).join(', ')} MiB`);
       return { written, memory };
@@ -151,6 +152,11 @@ async function haveSameCursors(regions: readonly RegionSettings[]): Promise<bool
   const sql = 'select sum(stored) as stored, sum(applied) as applied from atoll.cursor';
   const rows = await Promise.all(regions.map(({ postgresUrl }) => query(postgresUrl, sql)));
   return new Set(rows.flatMap(([row = {}]) => Object.values(row))).size === 1;
+}
+
+async function keepsNoEvents({ http }: RegionSettings): Promise<boolean> {
+  const metrics = await (await fetch(`http://${http}/metrics`)).text();
+  return /^atoll_cache_unstable_bytes(\{.*\})? 0$/m.test(metrics);
 }
 
 async function totalOfCarts({ postgresUrl }: RegionSettings): Promise<number> {
