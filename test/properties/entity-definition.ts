@@ -6,6 +6,7 @@
 import { compareDots, regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { isReadable } from '@atoll/core/crdt/replaced-policy.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
@@ -172,11 +173,17 @@ export function valueByDefinition(
   return Object.fromEntries(shown);
 }
 
-/** True if not every change of the update only takes something away. Only such an update makes an entity exist. */
+/**
+ * True if not every change of the update only takes something away, or is unreadable after a revision (§12). Only such an update
+ * makes an entity exist.
+ */
 function adds(type: EntityType, { latest }: DefinedCommand): boolean {
   return !(
     latest.changes.length > 0 &&
-    latest.changes.every(({ field, change }) => takesAway(type.fields.get(field)?.policy.readChange(change)))
+    latest.changes.every(({ field, change }) => {
+      const read: unknown = type.fields.get(field)?.policy.readChange(change);
+      return !isReadable(read) || takesAway(read);
+    })
   );
 }
 

@@ -6,7 +6,8 @@ class UnreadableChange {
   constructor(readonly json: Json) {}
 }
 
-function isReadable(change: unknown): boolean {
+/** False for a change that has no effect, because the policy has replaced the one under which it was written. */
+export function isReadable(change: unknown): boolean {
   return !(change instanceof UnreadableChange);
 }
 
