@@ -206,11 +206,19 @@ export const addedField = 'extra';
 export const releases = ['first', 'second', 'rival'] as const;
 export type Release = (typeof releases)[number];
 
+/** The policy of `second` can read the changes of a remove-wins set. Events of a multi-value register name unread values. */
+const rivalFields = new Map<string, SimField>([
+  ['cart', { policy: removeWinsSet(), draw: element }],
+  ['viewing', { policy: removeWinsSet(), draw: element }],
+  ['slot', { policy: multiValue(), draw: set }],
+  ['profile', { policy: multiValue(), draw: set }],
+]);
+
 function fieldsOf(type: string, release: Release): Readonly<Record<string, SimField>> {
   const added: Readonly<Record<Release, Record<string, SimField>>> = {
     first: {},
     second: { [addedField]: { policy: addWinsSet(), draw: element } },
-    rival: { [addedField]: { policy: counter(), draw: increment } },
+    rival: { [addedField]: rivalFields.get(type) ?? { policy: counter(), draw: increment } },
   };
   const visits = { policy: growOnlyCounter(), draw: increment };
   return { ...fieldsByType[type]?.fields, [visitsField]: visits, ...added[release] };
