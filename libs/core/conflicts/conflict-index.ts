@@ -54,14 +54,14 @@ export function mayConflict(type: EntityType, event: Event, state: EntityState):
  * conflicts, not on that of the concurrent events, of which there are many after a network partition.
  */
 export class ConflictIndex {
-  readonly #type: EntityType;
+  readonly type: EntityType;
   readonly #above: VersionVector;
   readonly #footprints: FootprintIndex;
   #size = 0;
 
   /** @param above the index has to contain all applied events that this does not include */
   constructor(type: EntityType, above: VersionVector, pairsMax: number = pairsPerEventMax) {
-    this.#type = type;
+    this.type = type;
     this.#above = above;
     this.#footprints = new FootprintIndex(pairsMax);
   }
@@ -91,7 +91,7 @@ export class ConflictIndex {
 
   /** The commands with which a command forms pairs from its side. */
   partnersOf(command: ExecutedCommand): readonly ExecutedCommand[] {
-    return footprintsOf(this.#type, command).flatMap((footprint) =>
+    return footprintsOf(this.type, command).flatMap((footprint) =>
       this.#footprints.partnersOf(footprint).map((partner) => partner.command),
     );
   }
@@ -108,9 +108,9 @@ export class ConflictIndex {
    * @param state the entity's state before the event
    */
   addAndFindPartners(event: Event, state: EntityState): FoundPartners {
-    const footprints = footprintsOf(this.#type, commandOfEvent(event));
+    const footprints = footprintsOf(this.type, commandOfEvent(event));
     const partners: Partner[] = [];
-    if (mayConflict(this.#type, event, state)) {
+    if (mayConflict(this.type, event, state)) {
       const seen = meet(event.context, this.#above);
       const required = covers(seen, this.#above)
         ? this.#addConcurrentPartners(event.dot.actor, footprints, partners)
@@ -123,7 +123,7 @@ export class ConflictIndex {
   }
 
   #index(command: ExecutedCommand): void {
-    this.#addFootprints(footprintsOf(this.#type, command));
+    this.#addFootprints(footprintsOf(this.type, command));
   }
 
   #addFootprints(footprints: readonly Footprint[]): void {

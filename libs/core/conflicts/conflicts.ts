@@ -2,7 +2,7 @@ import { assert } from '../encoding/assert.js';
 import { compareDots, formatDot, sameDot, type Dot } from '../clocks/dot.js';
 import { emptyVector, includes, seqOf, type VersionVector } from '../clocks/version-vector.js';
 import { runToEnd } from '../encoding/collections.js';
-import type { EntityRef, Event } from '../events/event.js';
+import type { EntityRef, Event, UnreadValue } from '../events/event.js';
 import { ConflictIndex, indexOfTail, mayConflict, type EntityTail } from './conflict-index.js';
 import { pairsPerEventMax } from './footprints.js';
 import { canonicalDotOf, copiesByDot, groupIntoCommands, type CopiesByDot } from '../crdt/duplicates.js';
@@ -68,7 +68,7 @@ export function findConflicts(input: ConflictsInput): FoundConflicts {
       partners.push(partner.canonical);
     }
   }
-  for (const { field, dot } of event.unread ?? [])
+  for (const { field, dot } of unreadOf(type, event))
     pairs.add(field, event.dot, canonicalDotOf(dot, state.copies));
   return { kind: 'pairs', pairs: pairs.sorted(), partners };
 }
@@ -109,9 +109,11 @@ export function* findAllInSteps(
     if (pair) pairs.add(pair[0].field, pair[0].command.canonical.dot, pair[1].command.canonical.dot);
     yield undefined;
   }
-  for (const { dot, unread } of events) {
+  for (const event of events) {
+    const { dot, unread } = event;
     if (!unread || !sameDot(canonicalDotOf(dot, copies), dot)) continue;
-    for (const value of unread) pairs.add(value.field, dot, canonicalDotOf(value.dot, copies));
+    for (const value of unreadOf(index.type, event))
+      pairs.add(value.field, dot, canonicalDotOf(value.dot, copies));
   }
   return pairs.sorted();
 }
@@ -125,6 +127,11 @@ export function findAllConflicts(
   const copies = copiesByDot(groupIntoCommands(events));
   const index = new ConflictIndex(type, emptyVector, pairsMax);
   return runToEnd(findAllInSteps(index, events, copies));
+}
+
+/** The values that the client had not read. They are no conflicts if a revision has given the field a policy without such values. */
+function unreadOf({ fields }: EntityType, { unread }: Event): readonly UnreadValue[] {
+  return unread?.filter(({ field }) => fields.get(field)?.policy.replacesObserved === true) ?? [];
 }
 
 /** Identifies a pair within one entity. */

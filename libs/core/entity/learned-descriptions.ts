@@ -14,7 +14,7 @@ import {
  * Decides what a region stores of the descriptions of another one (PROTOCOL §12), in this order:
  *
  * 1. `withinLimits` drops the types and fields for which there is no room.
- * 2. `learnedFrom` marks the fields as learned, and notes what the other region declares.
+ * 2. `learnedFrom` marks the fields as learned, and notes what the other region declares or has written.
  * 3. `withoutLoneRevisions` keeps a single region from replacing a declared policy.
  * 4. `isNew` drops what is stored already.
  */
@@ -42,6 +42,12 @@ export interface TypeKnowledge {
   readonly stored: ReadonlyMap<string, TypeDescription>;
 }
 
+/** Where a description comes from. An event may be old, so it says nothing about what the code of its region declares now. */
+interface Source {
+  readonly kind: 'response' | 'event';
+  readonly region: string;
+}
+
 /**
  * Learns what another region declares, or has learned itself.
  *
@@ -52,25 +58,38 @@ export function learnFromRegion(
   region: string,
   descriptions: readonly TypeDescription[],
 ): { readonly accepted: readonly TypeDescription[]; readonly added: readonly TypeDescription[] } {
-  const accepted = withinLimits(knowledge, region, descriptions);
-  return { accepted, added: additions(knowledge, region, accepted) };
+  const source: Source = { kind: 'response', region };
+  const accepted = withinLimits(knowledge, source, descriptions);
+  return { accepted, added: additions(knowledge, source, accepted) };
 }
 
 /**
- * Learns the description in an event. The event may be old, so it says nothing about what the code of its region declares now.
+ * Learns the description in an event. A region that was taken out of the settings may have lost a dispute, and the region that passes
+ * its events on has the descriptions. So of such a region, it is only noted that it has written a field under another policy.
  *
  * @returns what has to be stored; nothing if the type differs as a whole
  */
 export function learnFromEvent(
   knowledge: TypeKnowledge,
-  region: string,
-  description: TypeDescription,
+  { region, isConfigured }: { readonly region: string; readonly isConfigured: boolean },
+  described: TypeDescription,
 ): readonly TypeDescription[] {
-  const before = knowledge.stored.get(description.name);
+  const source: Source = { kind: 'event', region };
+  const before = knowledge.stored.get(described.name);
+  const description = isConfigured ? described : before && withDifferingFields(before, described);
   // First, because `withinLimits` measures all stored descriptions.
-  if (!isNew(before, learnedFrom(undefined, description))) return [];
+  if (!description || !isNew(before, learnedFrom(source, description))) return [];
   if (before && findDifferences(before, description).some(({ field }) => field === undefined)) return [];
-  return additions(knowledge, undefined, withinLimits(knowledge, region, [description]));
+  return additions(knowledge, source, withinLimits(knowledge, source, [description]));
+}
+
+/** The description with only those fields that have another policy than before, and without their revisions. */
+function withDifferingFields(before: TypeDescription, description: TypeDescription): TypeDescription {
+  const differing = new Set(findDifferences(before, description).map(({ field }) => field));
+  const fields = Object.entries(description.fields)
+    .filter(([name]) => differing.has(name))
+    .map(([name, { policy, fallback }]) => [name, { policy, fallback }] as const);
+  return { ...description, fields: Object.fromEntries(fields) };
 }
 
 /** Whether a description gives a field of the one before another policy. */
@@ -84,7 +103,7 @@ export function replacesPolicy(before: TypeDescription | undefined, { fields }: 
 /** The descriptions, one per type, without the types and fields for which there is no room. */
 function withinLimits(
   { known, stored }: TypeKnowledge,
-  region: string,
+  source: Source,
   descriptions: readonly TypeDescription[],
 ): readonly TypeDescription[] {
   const accepted: TypeDescription[] = [];
@@ -97,7 +116,7 @@ function withinLimits(
     }
     const before = stored.get(description.name);
     const room = Math.min(lengthLeft, typeLengthMax - lengthOf(before));
-    const merged = joinDescriptions(before, learnedFrom(region, description));
+    const merged = joinDescriptions(before, learnedFrom(source, description));
     const { fields, length } = fieldsThatFit(description, { before, merged, room });
     lengthLeft -= length;
     accepted.push({ ...description, fields });
@@ -133,20 +152,16 @@ function fieldsThatFit(
 
 function additions(
   knowledge: TypeKnowledge,
-  region: string | undefined,
+  source: Source,
   accepted: readonly TypeDescription[],
 ): readonly TypeDescription[] {
   return accepted
-    .map((description) => withoutLoneRevisions(knowledge, learnedFrom(region, description)))
+    .map((description) => withoutLoneRevisions(knowledge, learnedFrom(source, description)))
     .filter((description) => isNew(knowledge.stored.get(description.name), description));
 }
 
-/**
- * The description as the database of another region stores it.
- *
- * @param region `undefined`: it is not known what the code of the describing region declares
- */
-function learnedFrom(region: string | undefined, { fields, ...type }: TypeDescription): TypeDescription {
+/** The description as the database of another region stores it. */
+function learnedFrom({ kind, region }: Source, { fields, ...type }: TypeDescription): TypeDescription {
   const learned = Object.entries(fields).map(([name, field]): [string, FieldDescription] => {
     const { policy, fallback, isLearned, revision, declared = isLearned === true ? null : policy } = field;
     return [
@@ -155,7 +170,7 @@ function learnedFrom(region: string | undefined, { fields, ...type }: TypeDescri
         policy,
         fallback,
         isLearned: true,
-        ...(region !== undefined && { others: { [region]: declared } }),
+        ...(kind === 'event' ? { writers: { [region]: policy } } : { others: { [region]: declared } }),
         ...(revision !== undefined && { revision }),
       },
     ];

@@ -148,10 +148,10 @@ function areUnreadValues(
 ): boolean {
   const places = new Set(unread.map(({ field, dot }) => `${field}\n${dot.actor}`));
   if (places.size < unread.length) return false;
-  return unread.every(
-    ({ field, dot }) =>
-      includes(context, dot) &&
-      type.fields.get(field)?.policy.replacesObserved === true &&
-      changes.some((change) => change.field === field),
-  );
+  return unread.every(({ field: name, dot }) => {
+    const field = type.fields.get(name);
+    // The policy before a revision may have had unread values.
+    const mayHaveThem = field?.policy.replacesObserved === true || field?.revision !== undefined;
+    return mayHaveThem && includes(context, dot) && changes.some((change) => change.field === name);
+  });
 }

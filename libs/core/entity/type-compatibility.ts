@@ -30,6 +30,8 @@ export type FieldDescription = {
   readonly declared?: Json;
   /** In the database only: by region, the policy that its code declares, if it is another one. `null`: none any more. */
   readonly others?: Readonly<Record<string, Json>>;
+  /** In the database only, until the field has a revision: by region, another policy under which it has written the field. */
+  readonly writers?: Readonly<Record<string, Json>>;
 };
 
 export function describeType(type: EntityType): TypeDescription {
@@ -144,32 +146,43 @@ export function joinDescriptions(type: TypeDescription | undefined, other: TypeD
 function joinFields(field: FieldDescription, other: FieldDescription): FieldDescription {
   const [later, earlier] = revisionOf(other) > revisionOf(field) ? [other, field] : [field, other];
   const joined = joinPolicies(later.policy, earlier.policy);
+  const policy = joined ?? later.policy;
   return storedField({
     ...later,
-    policy: joined ?? later.policy,
+    policy,
     isLearned: later.isLearned === true && (earlier.isLearned === true || !joined),
     others: { ...field.others, ...other.others },
+    // Later events of a region under this policy do not undo its earlier ones.
+    writers: { ...field.writers, ...differingFrom(policy, other.writers) },
   });
 }
 
-/** The field as a database describes it: of the other regions, only those that declare another policy. */
+/** The field as a database describes it: of the other regions, only those that declare or have written another policy. */
 function storedField({
   policy,
   fallback,
   isLearned,
   revision,
-  others = {},
+  ...regions
 }: FieldDescription): FieldDescription {
-  const disputes = Object.entries(others).filter(
-    ([, declared]) => declared !== null && joinPolicies(policy, declared) === undefined,
-  );
+  const others = differingFrom(policy, regions.others);
+  const writers = revision === undefined && differingFrom(policy, regions.writers);
   return {
     policy,
     fallback,
     ...(isLearned === true && { isLearned }),
     ...(revision !== undefined && { revision }),
-    ...(disputes.length > 0 && { others: Object.fromEntries(disputes) }),
+    ...(others && { others }),
+    ...(writers && { writers }),
   };
+}
+
+/** The regions that have another policy; `undefined` if there is none. */
+function differingFrom(policy: Json, byRegion: FieldDescription['others'] = {}): FieldDescription['others'] {
+  const differing = Object.entries(byRegion).filter(
+    ([, other]) => other !== null && joinPolicies(policy, other) === undefined,
+  );
+  return differing.length > 0 ? Object.fromEntries(differing) : undefined;
 }
 
 const revisionOf = ({ revision = 0 }: FieldDescription): number => revision;

@@ -35,7 +35,15 @@ export function buildDeclarations(
 ) {
   const { log, hashing, allRegions, clock, telemetry, identity } = context;
   const protocolVersions = new ProtocolVersions(protocol, { clock, telemetry, region: identity.region });
-  const knownTypes = new KnownTypes({ types, log, hashing, allRegions, owners, onLearned });
+  const knownTypes = new KnownTypes({
+    types,
+    log,
+    hashing,
+    region: identity.region,
+    allRegions,
+    owners,
+    onLearned,
+  });
   const agreement = new PolicyAgreement(context, {
     requests,
     knownTypes,

@@ -26,6 +26,7 @@ async function started(
     types,
     log,
     hashing: testHashing,
+    region: 'us',
     allRegions,
     owners,
     onLearned: () => undefined,
@@ -87,6 +88,31 @@ describe('the description in an event', () => {
     const { known, types } = await started();
     await known.learnFromEvent(eventOf('eu', described('likes', { title: { ...views, revision: 9 } })));
     expect(policyOf(types, 'title')).toBe(lastWriterWins().name);
+  });
+
+  describe('with another policy', () => {
+    const declared = describeType(likes.get('likes')!);
+    const rival = described('likes', { title: views });
+    const revisionIn = (types: AppliedTypes) => types.ofUsers.get('likes')!.fields.get('title')?.revision;
+
+    it('causes no revision if another region wrote it, whose next heartbeat may announce that policy', async () => {
+      const { known, types } = await started();
+      for (const region of ['eu', 'ap']) await known.learn(region, [declared]);
+      await known.learnFromEvent(eventOf('eu', rival));
+      expect(revisionIn(types)).toBeUndefined();
+    });
+
+    it('causes a revision in the region that wrote it, when each other region is known not to declare that policy', async () => {
+      const { known, types } = await started();
+      await known.learnFromEvent(eventOf('us', rival));
+      await known.learnFromEvent(eventOf('us', declared));
+      await known.learn('eu', [declared]);
+      expect(revisionIn(types)).toBeUndefined();
+      await known.learn('ap', [rival]);
+      expect(revisionIn(types)).toBeUndefined();
+      await known.learn('ap', [declared]);
+      expect([policyOf(types, 'title'), revisionIn(types)]).toEqual([lastWriterWins().name, 1]);
+    });
   });
 });
 

@@ -10,6 +10,7 @@ import {
   replacesPolicy,
   type TypeKnowledge,
 } from '@atoll/core/entity/learned-descriptions.js';
+import { findRevisions } from '@atoll/core/entity/revisions.js';
 import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
@@ -21,6 +22,7 @@ export interface KnownTypesParts {
   readonly types: AppliedTypes;
   readonly log: Pick<EventLog, 'learnTypes'>;
   readonly hashing: Pick<Hashing, 'sha256OfText'>;
+  readonly region: string;
   /** The regions in the settings of this process. What others declared before they were removed does not count. */
   readonly allRegions: readonly string[];
   readonly owners: Pick<ShardOwners, 'whileNoneOwned'>;
@@ -39,12 +41,16 @@ export interface KnownTypesParts {
 export class KnownTypes {
   /** By type: everything that the database describes. */
   private readonly stored = new Map<string, TypeDescription>();
-  /** By region and type: the fields that its code declares. */
+  /** By region and type: the fields that its code declares, with the policy that it applies. */
   private readonly declaredBy = new Map<string, Map<string, ReadonlySet<string>>>();
+  /** By type and region: the fields that its code declares, with any policy. Set after its description is stored. */
+  private readonly fieldsOfOthers = new Map<string, Map<string, ReadonlySet<string>>>();
   private readonly hashes = new WeakMap<EntityType, string>();
   private readonly knowledge: TypeKnowledge;
   /** How often the database has returned descriptions that this process did not have. */
   private changes = 0;
+  /** How many of these changes wait until the process owns no shard. */
+  private waitingChanges = 0;
 
   constructor(private readonly parts: KnownTypesParts) {
     this.knowledge = { declared: parts.types.declared, known: parts.types.ofUsers, stored: this.stored };
@@ -56,8 +62,9 @@ export class KnownTypes {
   }
 
   /** Reads what other processes of the region have learned or declared. @throws LogUnavailable */
-  readStored(): Promise<void> {
-    return this.storeAndUse([]);
+  async readStored(): Promise<void> {
+    await this.storeAndUse([]);
+    await this.revise([...this.stored.keys()]);
   }
 
   /** Learns what another region declares or has learned. @throws LogUnavailable */
@@ -67,20 +74,27 @@ export class KnownTypes {
     for (const description of accepted) ofRegion.set(description.name, declaredFields(description));
     if (added.length > 0) await this.storeAndUse(added);
     // Also if nothing was added: other regions may declare a field now.
-    for (const { name } of accepted) this.rebuild(name);
+    for (const description of accepted) {
+      this.rebuild(description.name);
+      const ofType = getOrPut(
+        this.fieldsOfOthers,
+        description.name,
+        () => new Map<string, ReadonlySet<string>>(),
+      );
+      ofType.set(region, fieldsInCode(description));
+    }
+    await this.revise(accepted.map(({ name }) => name));
   }
 
-  /**
-   * Learns the description in an event of another database. Events of a removed region are ignored: it may have lost a dispute, and
-   * the region that passes them on has the descriptions.
-   *
-   * @throws LogUnavailable
-   */
+  /** Learns the description in an event of another database. @throws LogUnavailable */
   async learnFromEvent(event: Pick<Event, 'dot' | 'entity' | 'description'>): Promise<void> {
+    const description = descriptionIn(event);
+    if (!description) return;
     const region = regionOf(event.dot.actor);
-    const description = this.parts.allRegions.includes(region) ? descriptionIn(event) : undefined;
-    const added = description ? learnFromEvent(this.knowledge, region, description) : [];
+    const isConfigured = this.parts.allRegions.includes(region);
+    const added = learnFromEvent(this.knowledge, { region, isConfigured }, description);
     if (added.length > 0) await this.storeAndUse(added);
+    await this.revise([description.name]);
   }
 
   /** SHA-256 of a type's description, base64url. Regions with equal hashes know the same of the type. */
@@ -95,6 +109,25 @@ export class KnownTypes {
 
   hashOfDescription(description: TypeDescription): string {
     return this.parts.hashing.sha256OfText(canonicalText(description));
+  }
+
+  /**
+   * Ends the disputes about policies that no region declares any more, in those of the types that all other regions have described.
+   *
+   * @throws LogUnavailable
+   */
+  private async revise(names: readonly string[]): Promise<void> {
+    // `stored` is outdated. After the changes, the process takes its shards over again, which calls `readStored`.
+    if (this.waitingChanges > 0) return;
+    const { types, allRegions, region } = this.parts;
+    const revised = names.flatMap((name) => {
+      const stored = this.stored.get(name);
+      const fieldsOfOthers = this.fieldsOfOthers.get(name) ?? new Map<string, ReadonlySet<string>>();
+      if (!stored || allRegions.some((one) => one !== region && !fieldsOfOthers.has(one))) return [];
+      const own = types.declared.get(name);
+      return findRevisions(stored, { own: own && describeType(own), fieldsOfOthers }) ?? [];
+    });
+    if (revised.length > 0) await this.storeAndUse(revised);
   }
 
   /** @throws LogUnavailable */
@@ -115,8 +148,12 @@ export class KnownTypes {
     this.changes += 1;
     // A batch that was read with the old policy of a field must not be committed with the new one.
     const isReplacing = changed.some((one) => replacesPolicy(this.stored.get(one.name), one));
-    if (isReplacing) this.parts.owners.whileNoneOwned(() => this.apply(changed));
-    else this.apply(changed);
+    if (!isReplacing) return this.apply(changed);
+    this.waitingChanges += 1;
+    this.parts.owners.whileNoneOwned(() => {
+      this.waitingChanges -= 1;
+      this.apply(changed);
+    });
   }
 
   private apply(changed: readonly TypeDescription[]): void {
@@ -146,7 +183,15 @@ export class KnownTypes {
   }
 }
 
-/** The fields that the code of the describing region declares. */
+/** The fields that the code of the describing region declares, with any policy. */
+function fieldsInCode({ fields }: TypeDescription): ReadonlySet<string> {
+  const inCode = Object.entries(fields).filter(
+    ([, field]) => field.isLearned !== true || field.declared !== undefined,
+  );
+  return new Set(inCode.map(([name]) => name));
+}
+
+/** The fields that the code of the describing region declares, with the policy that it applies. */
 function declaredFields({ fields }: TypeDescription): ReadonlySet<string> {
   return new Set(
     Object.entries(fields).flatMap(([name, { isLearned }]) => (isLearned === true ? [] : [name])),

@@ -34,6 +34,7 @@ async function knownTypes(declared: EntityTypes): Promise<ProcessTypes> {
     types,
     log: new MemoryEventLog(database),
     hashing: testHashing,
+    region: 'us',
     allRegions: ['us', 'eu', 'ap'],
     owners: { whileNoneOwned: (change) => change() },
     onLearned: () => undefined,

@@ -6,16 +6,19 @@ import {
   custom,
   lastWriterWins,
   multiValue,
+  removeWinsSet,
 } from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import type { Command } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
 const note = { type: 'note', id: '1' };
 const wait = { maxWaitMillis: 5_000 };
 const addRed = { field: 'tags', op: 'add', element: 'red' };
+const increment = { field: 'tags', op: 'increment', by: 1 };
 
 function release(tags?: AnyPolicy): EntityTypes {
   const fields = new Map([['title', { policy: lastWriterWins() as AnyPolicy }]]);
@@ -42,10 +45,13 @@ function write(region: string, ...operations: Command['operations']): Promise<un
   return world.run(world.region(region).submit({ entity: note, kind: 'update', operations }, wait));
 }
 
+const conflictsIn = (region: string) => world.run(world.region(region).conflicts({ entity: note, limit: 9 }));
+
 /** What each region reads, and what its database has for SQL views. */
 async function expectTags(tags: unknown): Promise<void> {
   await world.clock.advance(3_000);
-  for (const region of regions) {
+  for (const region of world.databases.keys()) {
+    expect(await world.run(world.region(region).quarantine(9)), region).toEqual([]);
     const { value } = await world.run(world.region(region).read(note, wait));
     expect(value?.tags, region).toEqual(tags);
     const stored = world.databases.get(region)!.entities.get('note/1')!.value;
@@ -107,12 +113,119 @@ describe('after a revision of a field, without a further write', () => {
     for (const region of ['us', 'ap']) await deploy(region, multiValue());
     await world.converged();
     for (const region of regions) {
-      const conflicts = await world.run(world.region(region).conflicts({ entity: note, limit: 9 }));
+      const conflicts = await conflictsIn(region);
       expect(
         conflicts.map(({ policy }) => policy),
         region,
       ).toEqual([multiValue().name]);
     }
+  });
+
+  it('a delete has no conflict with a change that the policy cannot read', async () => {
+    await write('us', { field: 'title', op: 'set', value: 'first' });
+    await world.converged();
+    world.links.isolate('eu', regions);
+    await deploy('us', addWinsSet());
+    await deploy('eu', counter());
+    await write('eu', increment);
+    await world.run(world.region('us').submit({ entity: note, kind: 'delete', operations: [] }, wait));
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    expect(await conflictsIn('eu')).toHaveLength(1);
+    await deploy('eu', addWinsSet());
+    await expectTags(undefined);
+    for (const region of regions) expect(await conflictsIn(region), region).toEqual([]);
+  });
+
+  it('a write that had not read a value of a multi-value register has no conflict under another policy', async () => {
+    world.links.isolate('eu', regions);
+    await deploy('eu', multiValue());
+    await deploy('us', lastWriterWins());
+    await write('eu', { field: 'title', op: 'set', value: 'read' });
+    const { seen: observed } = await world.run(world.region('eu').read(note, wait));
+    await write('eu', { field: 'tags', op: 'set', value: 'not read' });
+    const operations = [{ field: 'tags', op: 'set', value: 'last' }];
+    await world.run(world.region('eu').submit({ entity: note, kind: 'update', operations, observed }, wait));
+    expect(await conflictsIn('eu')).toHaveLength(1);
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    await deploy('eu', lastWriterWins());
+    await expectTags('last');
+    for (const region of regions) expect(await conflictsIn(region), region).toEqual([]);
+  });
+});
+
+const revisions = (): readonly unknown[] =>
+  [...world.databases.values()].map(({ types }) => types.get('note')?.fields['tags']?.revision);
+
+describe('when only eu has another policy, and has written the field', () => {
+  /** @returns a function that restores the database of eu from before, and starts it with this policy */
+  async function writeInEu(tags: AnyPolicy, operation: Command['operations'][number]) {
+    const snapshot = snapshotOf(world, 'eu');
+    world.links.isolate('eu', regions);
+    for (const region of ['us', 'ap']) await deploy(region, addWinsSet());
+    await deploy('eu', tags);
+    await write('eu', operation, { field: 'title', op: 'set', value: 'by eu' });
+    await write('us', addRed);
+    world.links.healAll();
+    await world.clock.advance(10_000);
+    return async (next?: AnyPolicy): Promise<void> => {
+      releases.set('eu', release(next));
+      await returnTo(world, snapshot);
+      await world.clock.until(() => !world.region('eu').refusal, 'eu has joined');
+    };
+  }
+
+  it('its events stay quarantined while it declares that policy, also with a restored database', async () => {
+    const restore = await writeInEu(counter(), increment);
+    await restore(counter());
+    await deploy('us', addWinsSet());
+    expect(await world.run(world.region('us').quarantine(9))).toHaveLength(1);
+    expect(revisions()).toEqual([undefined, undefined, undefined]);
+  });
+
+  it('its events are applied when it returns with a restored database and the policy of the others', async () => {
+    const restore = await writeInEu(counter(), increment);
+    await restore(addWinsSet());
+    await expectTags(['red']);
+    expect((await world.run(world.region('us').read(note, wait))).value?.title).toBe('by eu');
+    expect(revisions()).toEqual([1, 1, 1]);
+  });
+
+  it('a change counts then if the policy of the others can read it', async () => {
+    const restore = await writeInEu(removeWinsSet(), { ...addRed, element: 'blue' });
+    await restore(addWinsSet());
+    await expectTags(['blue', 'red']);
+  });
+
+  it('its events are applied when it is taken out of the settings', async () => {
+    await writeInEu(counter(), increment);
+    await world.takeOut('eu');
+    await expectTags(['red']);
+    expect((await world.run(world.region('us').read(note, wait))).value?.title).toBe('by eu');
+  });
+});
+
+describe('a region that starts with another policy than it has learned, and knows of no other region with it', () => {
+  beforeEach(async () => {
+    await deploy('us', counter());
+    for (const region of ['eu', 'ap']) world.links.isolate(region, regions);
+    for (const region of ['eu', 'ap']) await deploy(region, addWinsSet());
+  });
+
+  it('takes its own when it learns that no region declares the learned one any more', async () => {
+    await deploy('us', addWinsSet());
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    await write('ap', addRed);
+    await expectTags(['red']);
+  });
+
+  it('keeps the learned one while a region declares it', async () => {
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    await write('us', { field: 'title', op: 'set', value: 'goes on' });
+    await expectTags(0);
   });
 });
 
@@ -126,7 +239,7 @@ it('a region holds back only the entity if a custom policy that it lacks has rep
     apply: (value: string, change: string) => (change.length > value.length ? change : value),
   });
   await deploy('us', counter());
-  await write('us', { field: 'tags', op: 'increment', by: 1 });
+  await write('us', increment);
   await deploy('eu', longest);
   await deploy('us', longest);
   await write('us', { field: 'title', op: 'set', value: 'held back' });
