@@ -25,6 +25,7 @@ import { isSignedRenewals, isSignedSuccession, namedActors } from '../protocol/s
 import { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
+import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
 import type { Forks } from './forks.js';
 import type { LostCommits } from './lost-commits.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
@@ -233,7 +234,7 @@ export class DatabaseGuard {
     const responses = [...this.responded.values()];
     const isRemoved = (region: string): boolean =>
       responses.length > 0 &&
-      responses.every(({ removed }) => removed.some(([one]) => one === region)) &&
+      responses.every((response) => hasRemoved(response, region)) &&
       owners.every(({ actors }) => actors.removed.get(region)?.isComplete === true);
     return this.parts.regions.filter((region) => !isRemoved(region));
   }
@@ -249,8 +250,7 @@ export class DatabaseGuard {
     if (isServerChecked) await this.confirm(serverStart, 0);
   }
 
-  /** @returns the responses of the regions that respond */
-  private async askAll(): Promise<ReadonlyMap<string, DatabaseResponse>> {
+  private async askAll(): Promise<DatabaseResponses> {
     this.askedAllMillis = this.parts.clock.monotonicMillis();
     const responses = new Map<string, DatabaseResponse>();
     const ask = async (region: string): Promise<void> => {
@@ -263,7 +263,7 @@ export class DatabaseGuard {
   }
 
   /** A region that was silent during the check may remember more renewals than the database has counted since. */
-  private async compareWith(responses: ReadonlyMap<string, DatabaseResponse>): Promise<void> {
+  private async compareWith(responses: DatabaseResponses): Promise<void> {
     const { database, forks, renewals } = this.parts;
     const known = Math.max(0, ...[...responses.values()].map((response) => this.renewalsIn(response)));
     if (known > renewals() && known > (await database.read()).renewals) this.noteLoss(laterStateKnown);
@@ -278,7 +278,7 @@ export class DatabaseGuard {
     );
     const isGone = (region: string): boolean =>
       clock.monotonicMillis() - (this.responded.get(region)?.atMillis ?? -Infinity) > goneMillis &&
-      removing.every(({ removed }) => removed.some(([one]) => one === region));
+      removing.every((response) => hasRemoved(response, region));
     if (removing.length > regions.filter((region) => !isGone(region)).length / 2)
       this.noteLoss('it was removed, and the other regions continue without its database');
   }
@@ -323,8 +323,7 @@ export class DatabaseGuard {
   /** Asks a region what it knows about the databases of this one. @returns `undefined` if it does not respond */
   private async ask(region: string): Promise<DatabaseResponse | undefined> {
     const { clock, identity, requests } = this.parts;
-    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
-    const response = await unlessSilent(() => requests.one(region, { kind: 'database' }, expected));
+    const response = (await askAboutDatabases(requests, [region], requestMillisMax)).get(region);
     if (!response) return undefined;
     const { succession, removed } = response;
     if (succession?.replaces.includes(identity.actor) && isSignedSuccession(succession, this.parts))
@@ -405,7 +404,6 @@ async function unlessSilent<T>(ask: () => Promise<T>): Promise<T | undefined> {
   try {
     return await ask();
   } catch (error) {
-    // A region with an earlier release refuses the question.
     if (error instanceof PeerUnavailable || error instanceof OperatingError) return undefined;
     throw error;
   }

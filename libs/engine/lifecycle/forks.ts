@@ -14,6 +14,7 @@ import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { streamKey } from '../runtime/stream-key.js';
 import type { ShardState } from '../shard/shard-state.js';
+import { askAboutDatabases, type DatabaseResponses } from './ask-about-databases.js';
 import type { LostCommits } from './lost-commits.js';
 
 export interface ForksParts {
@@ -53,19 +54,12 @@ export class Forks {
   /** Asks the regions that send heartbeats, and checks. What cannot be read at the moment is left out. */
   async find(): Promise<readonly Fork[]> {
     const { peerTracker, requests } = this.parts;
-    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
-    const responses = new Map<string, DatabaseResponse>();
-    const ask = async (region: string): Promise<readonly Fork[]> => {
-      responses.set(region, await requests.one(region, { kind: 'database' }, expected));
-      return [];
-    };
     const regions = this.context.peers.regions.filter((region) => peerTracker.isAlive(region));
-    await Promise.all(regions.map((region) => unlessTransient(ask(region))));
-    return this.check(responses);
+    return this.check(await askAboutDatabases(requests, regions, requestMillisMax));
   }
 
   /** Compares this database with the responses of other regions, and the strong logs of this process with what it has applied. */
-  async check(responses: ReadonlyMap<string, DatabaseResponse>): Promise<readonly Fork[]> {
+  async check(responses: DatabaseResponses): Promise<readonly Fork[]> {
     const { workQueue } = this.parts;
     const forks: Fork[] = [];
     for (const [region, response] of responses)

@@ -2,7 +2,6 @@ import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { epochsToSkip, overdueCheck, type RegionState } from '@atoll/core/lifecycle/region-state.js';
-import type { LostCommits } from './lost-commits.js';
 import { sleep, type Clock } from '../ports/clock.js';
 import type { EventLog, RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
@@ -14,7 +13,9 @@ import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { namedActors } from '../protocol/succession.js';
 import { streamKey } from '../runtime/stream-key.js';
+import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
 import type { DatabaseGuard } from './database-guard.js';
+import type { LostCommits } from './lost-commits.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 
 export interface JoinCommandParts {
@@ -33,8 +34,6 @@ export interface JoinCommandParts {
   /** The region uses another actor now, so the process has to start again. */
   readonly restart: () => void;
 }
-
-type Responses = ReadonlyMap<string, DatabaseResponse>;
 
 /** How many events of one actor and shard this database has, and the other regions. */
 interface ComparedStream {
@@ -130,13 +129,13 @@ export class JoinCommand {
 
   /** The regions that have removed this one. While it joins, the removal of its earlier databases does not count. */
   private async findRemovers(isJoining: boolean): Promise<readonly string[]> {
-    const { identity } = this.parts;
-    const hasRemoved = ({ removed }: DatabaseResponse): boolean =>
+    const { identity, regions, requests } = this.parts;
+    const isRemover = ({ removed }: DatabaseResponse): boolean =>
       removed.some(
         ([one, actors]) => one === identity.region && (!isJoining || actors.includes(identity.actor)),
       );
-    const responses = [...(await this.ask())];
-    return responses.flatMap(([region, response]) => (hasRemoved(response) ? [region] : [])).sort();
+    const responses = [...(await askAboutDatabases(requests, regions, requestMillisMax))];
+    return responses.flatMap(([region, response]) => (isRemover(response) ? [region] : [])).sort();
   }
 
   /** Stops the region only if it can join with its database: all others respond, and none has ended its streams earlier. */
@@ -163,29 +162,12 @@ export class JoinCommand {
     }
   }
 
-  /** The responses of the other regions that respond. */
-  private async ask(): Promise<Responses> {
-    const { regions, requests } = this.parts;
-    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
-    const responses = new Map<string, DatabaseResponse>();
-    const ask = async (region: string): Promise<void> => {
-      try {
-        responses.set(region, await requests.one(region, { kind: 'database' }, expected));
-      } catch (error) {
-        if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
-      }
-    };
-    await Promise.all(regions.map(ask));
-    return responses;
-  }
-
   /** @throws OperatingError unavailable if a region does not respond that the others have not removed */
-  private async askAll(): Promise<Responses> {
-    const { regions } = this.parts;
-    const responses = await this.ask();
+  private async askAll(): Promise<DatabaseResponses> {
+    const { regions, requests } = this.parts;
+    const responses = await askAboutDatabases(requests, regions, requestMillisMax);
     const isRemoved = (region: string): boolean =>
-      responses.size > 0 &&
-      [...responses.values()].every(({ removed }) => removed.some(([one]) => one === region));
+      responses.size > 0 && [...responses.values()].every((response) => hasRemoved(response, region));
     const silent = regions.find((region) => !responses.has(region) && !isRemoved(region));
     if (silent === undefined) return responses;
     const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} is lost for good, run: atoll region remove ${silent}. If no region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
@@ -197,7 +179,7 @@ export class JoinCommand {
    *
    * @throws OperatingError database_replaced if it has events that the other regions cannot take
    */
-  private async compare(responses: Responses): Promise<Pick<JoinReport, 'missing' | 'onlyHere'>> {
+  private async compare(responses: DatabaseResponses): Promise<Pick<JoinReport, 'missing' | 'onlyHere'>> {
     const { identity, log } = this.parts;
     await this.requireOneBranch(responses);
     const cursors = await log.cursors();
@@ -232,7 +214,7 @@ export class JoinCommand {
    *
    * @throws OperatingError database_replaced if two other regions have different events under the same numbers
    */
-  private async requireOneBranch(responses: Responses): Promise<void> {
+  private async requireOneBranch(responses: DatabaseResponses): Promise<void> {
     const copies = new Map<string, Map<string, DatabaseResponse['streams'][number]>>();
     for (const [region, { streams }] of responses)
       for (const stream of streams.filter(({ seq }) => seq > 0))
@@ -250,7 +232,7 @@ export class JoinCommand {
   }
 
   /** All databases of this region that are known anywhere. A region accepts only an actor that replaces those that it knows. */
-  private async earlierActors(responses: Responses): Promise<readonly Actor[]> {
+  private async earlierActors(responses: DatabaseResponses): Promise<readonly Actor[]> {
     const { identity, log } = this.parts;
     const here = [...(await log.cursors()).values()].flat().map(({ actor }) => actor);
     const elsewhere = [...responses].flatMap(([region, response]) => this.namedBy(region, response));
@@ -286,7 +268,7 @@ export class JoinCommand {
   }
 
   /** @throws OperatingError precondition_failed if a database of this region is in use */
-  private async requireUnused(before: Responses, ownRenewals: number): Promise<void> {
+  private async requireUnused(before: DatabaseResponses, ownRenewals: number): Promise<void> {
     const { clock, database, identity } = this.parts;
     await sleep(clock, watchedMillis);
     for (const [region, { renewals }] of await this.askAll()) {

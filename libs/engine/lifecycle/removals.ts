@@ -7,6 +7,7 @@ import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
+import { askAboutDatabases } from './ask-about-databases.js';
 import type { ShardRemovals } from './shard-removals.js';
 
 export interface RemovalsParts {
@@ -71,18 +72,7 @@ export class Removals {
     const { regions } = this.context.peers;
     const alone = states.filter(({ actors }) => regions.every((one) => actors.removed.has(one)));
     const open = regions.filter((one) => alone.some(({ actors }) => !actors.removed.get(one)?.isComplete));
-    return (await Promise.all(open.map((region) => this.responds(region)))).includes(true);
-  }
-
-  private async responds(region: string): Promise<boolean> {
-    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
-    try {
-      await this.parts.requests.one(region, { kind: 'database' }, expected);
-      return true;
-    } catch (error) {
-      if (!isTransient(error)) throw error;
-      return false;
-    }
+    return (await askAboutDatabases(this.parts.requests, open, requestMillisMax)).size > 0;
   }
 
   private async complete(state: ShardState, region: string): Promise<void> {

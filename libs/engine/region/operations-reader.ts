@@ -6,6 +6,7 @@ import type { MembershipAdmin } from '../consensus/membership-admin.js';
 import type { TypeAdmin } from '../consensus/type-admin.js';
 import type { EscrowAdmin } from '../escrow/escrow-admin.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import { askAboutDatabases } from '../lifecycle/ask-about-databases.js';
 import type { ShardOwner } from '../ports/event-log.js';
 import type { LinkStatus } from '../ports/service.js';
 import type { UnfinishedOperation } from '../ports/unfinished-operation.js';
@@ -29,7 +30,7 @@ export interface OperationsReaderParts {
 
 /** How long the database, or another process of this region, delays each of the two steps of `read`. */
 const waitMillisMax = 1_000;
-/** A region that has just been cut off must not make this one look silent: drills wait a second for the status. */
+/** A region that has just been cut off must not delay the status of this one for long. */
 const requestMillisMax = 500;
 
 /** Collects the facts that show unfinished operations, from this region and from the others. */
@@ -76,20 +77,13 @@ export class OperationsReader {
   }
 
   /** Does not wait for regions that send no heartbeats, unless this process would not receive or use them. */
-  private async askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
+  private askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
     const { peerTracker, requests, workQueue } = this.parts;
     const mayRespond = (region: string): boolean =>
       workQueue.ownedCount === 0 ||
       peerTracker.silentMillis(region) < silenceMillisMax ||
       shards.some(({ actors }) => actors.removed.get(region)?.isComplete === false);
-    const expected = { kind: 'database', millisMax: requestMillisMax } as const;
-    const responses = await Promise.all(
-      this.context.peers.regions.filter(mayRespond).map(async (region) => {
-        const response = await this.inTime(requests.one(region, { kind: 'database' }, expected));
-        return response ? [[region, response] as const] : [];
-      }),
-    );
-    return new Map(responses.flat());
+    return askAboutDatabases(requests, this.context.peers.regions.filter(mayRespond), requestMillisMax);
   }
 
   private async readStrong(): Promise<OperationFacts['strong']> {
