@@ -16,8 +16,8 @@ export interface HealthMonitor {
 }
 
 const intervalMillis = 250;
-/** A region that responds later counts as a region that does not respond. */
-const responseMillisMax = 1_000;
+/** A later response counts as none. A healthy region can need a second, because it asks a region that has just been cut off. */
+const responseMillisMax = 1_500;
 
 /**
  * Asks every region for its problems, and how many of its events each other region has not confirmed. This also works while a
