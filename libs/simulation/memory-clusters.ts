@@ -139,12 +139,6 @@ export class MemoryCluster {
     records.splice(Math.max(0, records.length - count));
   }
 
-  /** Deletes the first records of a partition, as retention does. */
-  loseHead(origin: string, shard: number, count: number): void {
-    const partition = this.partition(origin, shard);
-    partition.start += partition.records.splice(0, count).length;
-  }
-
   /** Deletes the topic and creates it again, empty and with offsets from 0. */
   recreate(origin: string): void {
     for (const partition of this.partitionsOf(origin)) {

@@ -474,7 +474,7 @@ function read(record: EventRecord): StoredEvent {
 }
 
 /** Order of Postgres' collation "C": by UTF-8 bytes. */
-export function compareBytes(a: string, b: string): number {
+function compareBytes(a: string, b: string): number {
   return Buffer.compare(Buffer.from(a), Buffer.from(b));
 }
 

@@ -83,7 +83,7 @@ export async function playTranscript(transcript: string): Promise<string> {
     observe: (region, ports) =>
       observeRegion(region, ports, {
         tell: (...line) => record(ports.clock.monotonicMillis(), line),
-        isServing: () => hasBegun && world.guarded(region).notServing() === undefined,
+        isServing: () => hasBegun && world.guarded(region).process.refusal === undefined,
       }),
   });
   const tell: Tell = (...line) => record(world.clock.monotonicMillis(), line);
@@ -157,7 +157,7 @@ async function follow({ world, tell }: Stage, region: string, state: string): Pr
 
 /** The state of a region, and what it waits for. */
 function statusOf(region: Region): string {
-  const refusal = region.notServing();
+  const refusal = region.process.refusal;
   if (!refusal) return 'serving';
   const { state, step, waitsFor } = refusal.members as Partial<RegionStanding>;
   const atStep = step ? `, at the step ${step}` : '';

@@ -1,4 +1,3 @@
-import type { OperatingError } from '@atoll/core/errors.js';
 import { DatabaseGuard } from '../lifecycle/database-guard.js';
 import { JoinCommand } from '../lifecycle/join-command.js';
 import type { GuardedPorts, RegionProcessConfig } from '../ports/region-ports.js';
@@ -10,8 +9,6 @@ import { createRegionProcess, type RegionProcess } from './region-process.js';
 export interface Region {
   /** Serves clients, operators and other regions. The guard starts and stops it. */
   readonly process: RegionProcess;
-  /** Why the region does not serve; `undefined` if it does. */
-  readonly notServing: () => OperatingError | undefined;
   /** `atoll region join`, see `JoinCommand.run`. */
   readonly join: (apply: boolean, statement?: JoinStatement) => Promise<JoinReport>;
   /** Resolves before the region serves, if its database has to be checked first. @throws LogUnavailable */
@@ -42,7 +39,6 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
   const joinCommand = new JoinCommand({ ...shared, guard });
   return {
     process,
-    notServing: () => lifecycle.refusal,
     join: (apply, statement) => joinCommand.run(apply, statement),
     start: () => guard.start(),
     stop: () => guard.stop(),

@@ -205,7 +205,7 @@ describe('a removal', () => {
     await world.start('eu');
     await stop(world, 'ap');
     await expect(world.run(world.guarded('eu').join(true))).rejects.toThrow("'ap' does not respond");
-    expect(world.guarded('eu').notServing()).toBeUndefined();
+    expect(world.guarded('eu').process.refusal).toBeUndefined();
     expect((await operationsIn(world, 'us'))[0]?.back).toEqual([
       { action: 'start', region: 'ap' },
       { action: 'join', region: 'eu' },
@@ -305,7 +305,10 @@ it('a join names the region that it waits for, in the region that joins and in t
   await like(world, 'eu');
   await world.converged();
   await world.restore('eu', world.emptyDatabase('eu'));
-  await world.clock.until(() => world.guarded('eu').notServing()?.code === 'database_replaced', 'eu stops');
+  await world.clock.until(
+    () => world.guarded('eu').process.refusal?.code === 'database_replaced',
+    'eu stops',
+  );
   expect(await operationsIn(world, 'eu')).toEqual([]);
   await world.run(world.guarded('eu').join(true));
   await stop(world, 'ap');

@@ -79,7 +79,6 @@ export async function openRegion(
 function withoutGuard(process: RegionProcess): Region {
   return {
     process,
-    notServing: () => process.refusal,
     join: () => Promise.reject(new Error('a region of a benchmark keeps its database')),
     start: () => process.start(),
     stop: () => process.stop(),

@@ -32,7 +32,7 @@ export function request<T>(
   const process = world.anyProcess(region);
   if (!process) return Promise.resolve(undefined);
   const admitted = async (): Promise<T> => {
-    const refusal = process.engine.notServing();
+    const refusal = process.engine.process.refusal;
     if (refusal) throw refusal;
     return send(process.service);
   };

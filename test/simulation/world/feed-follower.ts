@@ -25,7 +25,7 @@ export class FeedFollower {
       const query = this.position === undefined ? {} : { after: this.position };
       let isCurrent = true;
       const feed =
-        process && !process.life.isPaused && !process.engine.notServing()
+        process && !process.life.isPaused && !process.engine.process.refusal
           ? process.service.changes(query, async ({ dot, position }) => {
               if (!isCurrent) return;
               this.announced.add(dot);

@@ -180,7 +180,7 @@ export class Operator {
   private async attend(region: string, random: SeededRandom): Promise<void> {
     const process = this.world.anyProcess(region);
     if (!process) return;
-    const refusal = process.engine.notServing();
+    const refusal = process.engine.process.refusal;
     if (refusal?.code === 'database_replaced') return this.join(region, random);
     if (refusal?.message.includes('Start the region with an empty database')) return this.rebuild(region);
     // The region waits for evidence about its database. Mostly the operator waits too.

@@ -95,7 +95,7 @@ export class SimWorld {
   async start(): Promise<void> {
     for (const [region, { slots }] of this.sites) for (const slot of slots) this.spawn(slot, region);
     const areServing = (): boolean =>
-      [...this.processes.values()].every(({ engine }) => !engine.notServing());
+      [...this.processes.values()].every(({ engine }) => !engine.process.refusal);
     assert(await this.step(areServing, 30_000), 'the regions start');
   }
 
