@@ -511,3 +511,12 @@ it('stops when the only remaining region has removed it, but not because another
   await clock.advance(60_000);
   expect(lifecycle.refusal).toEqual(stopped('it was removed'));
 });
+
+it('does not mark the original database as lost when it is connected again to a process that has stopped', async () => {
+  const { guard, clock, world } = guarded({ us: remembers(200) }, restartedServer);
+  await guard.start();
+  await clock.until(() => world.state.loss !== undefined, 'the loss is stored');
+  world.state = { ...world.state, serverStart: 'later', renewals: 200, loss: undefined };
+  await clock.advance(10_000);
+  expect(world.state.loss).toBeUndefined();
+});

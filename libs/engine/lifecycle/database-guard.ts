@@ -93,6 +93,7 @@ export class DatabaseGuard {
   private tickedMillis = Infinity;
   /** The last renewal of this process before its last pause. */
   private renewalsBeforePause = 0;
+  private isLossStored = false;
   private hasComponents = false;
   private stopping: Promise<void> | undefined;
   private isStopping = false;
@@ -167,14 +168,19 @@ export class DatabaseGuard {
     void this.stopComponents();
   }
 
-  /** Stores the loss for the other processes, and waits for `atoll region join`. */
+  /**
+   * Stores the loss for the other processes, and waits for `atoll region join`. It stores it only once, because an operator may
+   * connect the original database again while this process runs.
+   */
   private async stayStopped(): Promise<void> {
     const { database, identity, lifecycle, restart } = this.parts;
     void this.stopComponents();
     const { actor, loss } = await database.read();
     const { state } = lifecycle;
-    if (actor !== identity.actor) restart();
-    else if (loss === undefined && state.name === 'stopped') await database.recordLoss(state.loss);
+    if (actor !== identity.actor) return restart();
+    if (state.name !== 'stopped' || this.isLossStored) return;
+    if (loss === undefined) await database.recordLoss(state.loss);
+    this.isLossStored = true;
   }
 
   private async askWitnesses(check: Check): Promise<Answers> {
