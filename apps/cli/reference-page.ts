@@ -38,7 +38,7 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 | exit code | meaning |
 | --- | --- |
 | ${exitCodes.ok} | success |
-| ${exitCodes.failedCheck} | a check failed, or an unexpected error |
+| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`status\`: the regions have [forked](../runbooks/atoll-fork.md) |
 | ${exitCodes.usage} | wrong arguments |
 | ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond |
 | ${exitCodes.refused} | refused: a precondition does not hold |

@@ -42,7 +42,7 @@ export function addRegionCommands(program: Command, invocation: Invocation): voi
     )
     .option(
       '--not-restored',
-      'for a region that waits for evidence: confirms that its database lacks nothing. If it does, the regions fork',
+      'for a region that waits for evidence: confirms that its database was not restored. If that is wrong, the regions fork',
     )
     .option('--apply', 'make the change; without it, only show what the database lacks')
     .action((name: string, flags: RegionFlags) =>
