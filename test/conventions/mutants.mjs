@@ -573,6 +573,15 @@ export const mutants = [
   },
   {
     rule: '§9',
+    name: 'a region joins although two others hold different branches of its events',
+    file: 'libs/engine/lifecycle/join-command.ts',
+    find: 'await this.requireOneBranch(responses);',
+    replace: 'await this.requireOneBranch(new Map());',
+    spec: 'libs/engine/lifecycle/forks.spec.ts',
+    test: 'reports two healthy regions with different branches',
+  },
+  {
+    rule: '§9',
     name: 'a region votes before it has what it had confirmed',
     file: 'libs/core/lifecycle/join-state.ts',
     find: "return stage === 'voting' || stage === 'joined';",
