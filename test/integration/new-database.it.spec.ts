@@ -4,8 +4,12 @@ import { buildProgram } from '@atoll/cli/program.js';
 import { newMutationId, type RequestRefused } from '@atoll/client';
 import { awaitConvergence, joinRegion, readTopology, removeRegion, revokeEscrow } from '@atoll/client/admin';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
+import { topicOf } from '@atoll/engine/ports/transport.js';
+import { readText } from '../conventions/repository.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { clusterOf } from './faults/topic-tools.js';
+import { execute, OwnDatabase } from './own-database.js';
 import { startSideStack, systems } from './side-stack.js';
 import { until } from './until.js';
 
@@ -14,8 +18,13 @@ const millisMax = 300_000;
 const cart = { type: 'cart', id: '1' };
 
 /** Starts regions until the end of the test, and returns them with the steps of both tests. */
-async function startRegions(context: TestContext, stack: StackDescriptor, regions: readonly string[]) {
-  const suite = await openFaultHarness(stack, { regions, declaration: compiledModule('api/declaration.js') });
+async function startRegions(
+  context: TestContext,
+  stack: StackDescriptor,
+  regions: readonly string[],
+  declaration = 'api/declaration.js',
+) {
+  const suite = await openFaultHarness(stack, { regions, declaration: compiledModule(declaration) });
   context.onTestFinished(() => suite.close());
   const at = (region: string) => suite.client(region);
   const addView = (region: string) =>
@@ -29,6 +38,7 @@ async function startRegions(context: TestContext, stack: StackDescriptor, region
     (await (await fetch(new URL('/readyz', suite.url(region)))).json()) as {
       readonly code?: string;
       readonly detail?: string;
+      readonly waitsFor?: readonly string[];
     };
   const hasStopped = (region: string): Promise<void> =>
     until(async () => (await health(region)).code === 'database_replaced', patient);
@@ -216,6 +226,133 @@ it.concurrent(
     await loseDatabase('us');
     await join('us');
     expect(await views('us')).toBe(6);
+  },
+  millisMax,
+);
+
+it(
+  'a restored region waits without evidence; if its Kafka is restored too, the fork is reported, and the runbook ends it',
+  async (context) => {
+    const regions = ['us', 'eu', 'ap'];
+    const stack = inject('devStack');
+    const databases: OwnDatabase[] = [];
+    // Runs after the regions have stopped.
+    context.onTestFinished(async () => void (await Promise.all(databases.map((one) => one.drop()))));
+    const { suite, atoll, at, health, hasStopped } = await startRegions(
+      context,
+      stack,
+      regions,
+      'histories/declaration.js',
+    );
+    const newDatabase = async (region: string): Promise<OwnDatabase> => {
+      const database = await OwnDatabase.create(stack, region);
+      databases.push(database);
+      return database;
+    };
+    const startWith = (region: string, { url }: OwnDatabase): Promise<void> =>
+      suite.restart(region, { environment: { ATOLL_POSTGRES_URL: url } });
+    const [note, tally] = [
+      { type: 'note', id: '1' },
+      { type: 'strong_tally', id: '1' },
+    ];
+    const valuesIn = async (region: string): Promise<string> => {
+      const reads = [note, tally].map((entity) => at(region).read(entity, { consistency: 'eventual' }));
+      const [text, count] = await Promise.all(reads);
+      return `${text?.value?.['text'] as string} ${count?.value?.['count'] as number}`;
+    };
+    /** An eventual and a strong write in eu. @returns their mutation ids */
+    const write = async (text: string, by: number): Promise<readonly string[]> => {
+      const changes = [
+        { entity: note, operation: { field: 'text', op: 'set', value: text } },
+        { entity: tally, operation: { field: 'count', op: 'increment', by } },
+      ] as const;
+      const ids = changes.map(async ({ entity, operation }) => {
+        const mutationId = newMutationId('eu');
+        const change = () => at('eu').change(entity, { operations: [operation] }, { mutationId });
+        // The shard may have no leader yet.
+        await vi.waitFor(change, { timeout: patient.millisMax });
+        return mutationId;
+      });
+      return Promise.all(ids);
+    };
+    // Another mode would buffer the lost writes, and deliver them when the link heals.
+    const cut = (one: string, other: string) =>
+      Promise.all(
+        [suite.stack.link(one, other), suite.stack.link(other, one)].map((link) =>
+          link.cut('both', { mode: 'reset' }),
+        ),
+      );
+    const shows = (region: string, values: string): Promise<void> =>
+      until(async () => (await valuesIn(region)) === values, patient);
+    await write('first', 1);
+    for (const region of regions) await shows(region, 'first 1');
+
+    // ap is down since before the snapshot. The Kafka of eu stops at its moment, so it returns as if it was restored too.
+    await Promise.all([suite.kill('ap'), cut('eu', 'ap'), suite.pause('eu')]);
+    await suite.kill('eu', 'kafka');
+    const restored = await newDatabase('eu');
+    await restored.copyFrom(suite.databaseUrl('eu'));
+    // A snapshot of the volume keeps the identifier of the database, unlike a dump.
+    await execute(restored.url, 'update atoll.region_identity set database_oid = null');
+    await suite.start('eu');
+    const lost = await write('lost', 10);
+    await shows('us', 'lost 11');
+
+    await Promise.all([suite.kill('eu'), suite.kill('eu', 'postgres')]);
+    await suite.heal();
+    await Promise.all([cut('us', 'eu'), cut('us', 'ap'), suite.start('eu', 'postgres')]);
+    await Promise.all([startWith('eu', restored), suite.start('ap')]);
+    await until(
+      async () => {
+        const { detail = 'eu serves', waitsFor } = await health('eu');
+        expect(detail).toContain('is checking');
+        return detail.includes('atoll region join') && waitsFor?.join() === 'us';
+      },
+      { ...patient, diagnosis: suite.diagnosis },
+    );
+    expect(await health('eu')).toMatchObject({ code: 'unavailable', state: 'checking', waitsFor: ['us'] });
+    expect(await atoll('status')).toMatchObject({
+      code: 3,
+      out: expect.stringMatching(/checking, waits for us[^]*atoll region join eu --apply/),
+    });
+
+    await suite.start('eu', 'kafka');
+    await suite.ready('eu');
+    await write('kept', 100);
+    await shows('ap', 'kept 101');
+    await suite.heal();
+    await hasStopped('eu');
+    expect((await atoll('status')).code).not.toBe(0);
+    expect((await atoll('region', 'join', 'eu')).out).toContain('runbook atoll-fork');
+
+    // The runbook. The branch of ap is kept.
+    await suite.kill('eu');
+    const deleteTopic = async (region: string): Promise<void> => {
+      const admin = clusterOf(suite, region).admin();
+      await admin.connect();
+      await admin.deleteTopics({ topics: [topicOf('eu')] }).finally(() => admin.disconnect());
+    };
+    await Promise.all(regions.map(deleteTopic));
+    await Promise.all([suite.restart('us'), suite.restart('ap'), startWith('eu', await newDatabase('eu'))]);
+    expect((await atoll('region', 'join', 'eu', '--apply')).out).toContain('have different events');
+    await startWith('us', await newDatabase('us'));
+    const joins = await Promise.all(['us', 'eu'].map((region) => atoll('region', 'join', region, '--apply')));
+    expect(joins).toMatchObject([{ code: 0 }, { code: 0 }]);
+    for (const region of regions) await suite.ready(region);
+    for (const region of regions) await shows(region, 'kept 101');
+    await vi.waitFor(async () => expect(await atoll('status')).toMatchObject({ code: 0 }), {
+      timeout: patient.millisMax,
+    });
+
+    const [, query = ''] = /```sql([^]*?)```/.exec(readText('docs/runbooks/atoll-fork.md')) ?? [];
+    const writesIn = async (url: string): Promise<readonly string[]> =>
+      (await execute(url, query)).map((row) => (row as { readonly event: string }).event);
+    const kept = await writesIn(suite.databaseUrl('ap'));
+    const replaced = [...(await writesIn(suite.databaseUrl('us'))), ...(await writesIn(restored.url))];
+    const listed = replaced
+      .filter((event) => !kept.includes(event))
+      .map((event) => (JSON.parse(event) as { readonly mutation: readonly string[] }).mutation[0]);
+    expect(new Set(listed)).toEqual(new Set(lost));
   },
   millisMax,
 );
