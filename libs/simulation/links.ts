@@ -52,7 +52,7 @@ export class FixedLinks implements Links {
   }
 
   /** Undoes `isolate`. */
-  rejoin(region: string, others: readonly string[]): void {
+  reconnect(region: string, others: readonly string[]): void {
     for (const other of others) {
       this.heal(region, other);
       this.heal(other, region);

@@ -4,7 +4,7 @@ import {
   declareType,
   describeType,
   findIncompatibilities,
-  joinDescriptions,
+  combineDescriptions,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
@@ -190,7 +190,7 @@ export class MemoryDatabase {
   }
 
   learnTypes(added: readonly TypeDescription[]): readonly TypeDescription[] {
-    for (const one of added) this.types.set(one.name, joinDescriptions(this.types.get(one.name), one));
+    for (const one of added) this.types.set(one.name, combineDescriptions(this.types.get(one.name), one));
     return [...this.types.values()];
   }
 

@@ -3,7 +3,7 @@ import {
   emptyVector,
   encodeVector,
   includes,
-  meet,
+  intersection,
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
@@ -76,7 +76,7 @@ export function checkCheckpoints(
     const [from, pageSize] = [stored, 1 + random(9)];
     const target = () => ({ current: stateOf(log), from, pageSize });
     if (random(4) === 0) {
-      const upTo = missing.reduce((vector, { context }) => meet(vector, context), seen);
+      const upTo = missing.reduce((vector, { context }) => intersection(vector, context), seen);
       const next = advanced(type, log, { ...target(), upTo, pending: [] });
       if (next.state !== stored.state) counts.checkpoints += 1;
       stored = restarted(type, next);

@@ -5,7 +5,7 @@ import {
   covers,
   emptyVector,
   includes,
-  meet,
+  intersection,
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
@@ -249,7 +249,7 @@ function createEvent(
   const context = state.seen;
   const lag = command.observedLag;
   const read = lag === undefined ? undefined : region.read[Math.max(0, region.read.length - 1 - lag)];
-  const observed = read === undefined ? {} : { observed: meet(read, context) };
+  const observed = read === undefined ? {} : { observed: intersection(read, context) };
   const clock = tick(region.clock, region.wallMillis);
   const dot: Dot = { actor: region.actor, seq: region.seq + 1 };
   const time = { ...clock, actor: region.actor };

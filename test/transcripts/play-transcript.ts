@@ -113,7 +113,7 @@ async function run(stage: Stage, command: string): Promise<void> {
     case 'cut':
       return world.links.isolate(region, rest.length > 0 ? rest : regions);
     case 'connect':
-      return world.links.rejoin(region, regions);
+      return world.links.reconnect(region, regions);
     case 'wait':
       return world.clock.advance(Number(words[0]));
     case 'converge':

@@ -158,7 +158,7 @@ function sessionAfter(
   const previous = session === undefined || isCovered ? [] : [session];
   const [first] = outcomes;
   if (first !== undefined && outcomes.length === 1 && previous.length === 0) return first.session;
-  return service.joinSessions([...previous, ...outcomes.map(({ after }) => after)]);
+  return service.combineSessions([...previous, ...outcomes.map(({ after }) => after)]);
 }
 
 function listedEntity(outcome: ReadOutcome): ListedEntity {

@@ -119,7 +119,7 @@ export function writeOperations(context: ApiContext) {
       const written = attempts.flatMap((attempt) => (attempt.ok ? [attempt.outcome.after] : []));
       const previous = request.session === undefined ? [] : [request.session];
       const session =
-        written.length === 0 ? request.session : service.joinSessions([...previous, ...written]);
+        written.length === 0 ? request.session : service.combineSessions([...previous, ...written]);
       const outcomes = attempts.map((attempt): BatchOutcome => {
         if (!attempt.ok) return attempt;
         const { entity, outcome } = attempt;

@@ -5,7 +5,7 @@ import {
   declareType,
   describeType,
   findIncompatibilities,
-  joinDescriptions,
+  combineDescriptions,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -67,7 +67,7 @@ export async function learnTypes(
 ): Promise<readonly TypeDescription[]> {
   const stored = new Map(await lockTypes(client));
   for (const one of added) {
-    const joined = joinDescriptions(stored.get(one.name), one);
+    const joined = combineDescriptions(stored.get(one.name), one);
     stored.set(one.name, joined);
     await store(client, joined);
   }

@@ -60,7 +60,7 @@ export class SessionClocks {
   /** The session continues from the operation's clock. */
   #end({ session, clock }: Stamp): void {
     const own = this.#clocks[session];
-    if (own !== undefined) joinInto(own, clock);
+    if (own !== undefined) combineInto(own, clock);
   }
 
   #numberOf({ session }: OperationLine): number {
@@ -73,7 +73,7 @@ export function isBeforeOrSame(a: Stamp, b: Stamp): boolean {
   return a.session >= 0 && (b.clock[a.session] ?? 0) >= a.index;
 }
 
-export function joinInto(clock: Int32Array, other: Int32Array): void {
+export function combineInto(clock: Int32Array, other: Int32Array): void {
   for (const [at, count] of other.entries()) if (count > (clock[at] ?? 0)) clock[at] = count;
 }
 

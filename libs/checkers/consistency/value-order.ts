@@ -3,7 +3,7 @@ import { partsOf, type OperationLine, type Part } from '../history/history-line.
 import { stableText } from '../history/stable-json.js';
 import type { Anomaly, Rule } from './anomaly.js';
 import { elementsOf, namePlace, placeOf, writtenValue, type FieldModel } from './field-model.js';
-import { isBeforeOrSame, joinInto, lastUpTo, SessionClocks, type Stamp } from './session-clocks.js';
+import { isBeforeOrSame, combineInto, lastUpTo, SessionClocks, type Stamp } from './session-clocks.js';
 import { entityOf, nameLine } from './timeline.js';
 
 /** A write and its position in the order. */
@@ -131,7 +131,7 @@ class ValueOrder {
       const writer = this.#writers.get(`${placeOf(part)}\n${stableText(value)}`);
       if (writer === undefined) continue;
       const { session, index } = writer.stamp;
-      if (session < 0 || (clock[session] ?? 0) < index) joinInto(clock, writer.stamp.clock);
+      if (session < 0 || (clock[session] ?? 0) < index) combineInto(clock, writer.stamp.clock);
     }
   }
 

@@ -1,6 +1,6 @@
 import type { OperationLine } from '../history/history-line.js';
 import type { Anomaly, Rule } from './anomaly.js';
-import { joinInto, lastUpTo, SessionClocks, type Stamp } from './session-clocks.js';
+import { combineInto, lastUpTo, SessionClocks, type Stamp } from './session-clocks.js';
 import { dotOf, entityOf, nameLine, timelineOf, type EventDot } from './timeline.js';
 
 type Vector = Readonly<Record<string, number>>;
@@ -150,7 +150,7 @@ class CausalOrder {
         if (seq > upTo) break;
         if (other === line) continue;
         const known = stamp.session >= 0 && (clock[stamp.session] ?? 0) >= stamp.index;
-        if (!known) joinInto(clock, stamp.clock);
+        if (!known) combineInto(clock, stamp.clock);
       }
     }
   }

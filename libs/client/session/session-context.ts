@@ -72,7 +72,7 @@ export class SessionContext {
     { consistency, maxWaitMillis, acks, onlyRegion, isIndependent = false }: SendOptions,
     request: Attempt<T>,
   ): Promise<{ readonly result: T; readonly syncing: boolean }> {
-    if (this.tokens.hasTooMany && !isIndependent) await this.joinTokens(type);
+    if (this.tokens.hasTooMany && !isIndependent) await this.combineTokens(type);
     const attempt = async (session: string | undefined): Promise<T> => {
       const dependsOnSession = session !== undefined && consistency !== 'strong';
       const result = await this.failover.call(
@@ -125,7 +125,7 @@ export class SessionContext {
   }
 
   /** After many requests at the same time: lets a region join their tokens into one. */
-  private async joinTokens(type: string): Promise<void> {
+  private async combineTokens(type: string): Promise<void> {
     const sent = this.tokens.current;
     if (sent === undefined) return;
     const { session } = await this.failover.call((region, signal) =>

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json } from '../encoding/json.js';
-import { decodeVector, encodeVector, includes, join, emptyVector } from './version-vector.js';
+import { decodeVector, encodeVector, includes, union, emptyVector } from './version-vector.js';
 
 describe('a version vector', () => {
   it('is encoded with its actors in order', () => {
@@ -26,9 +26,9 @@ describe('a version vector', () => {
     expect(includes(vector, { actor: 'eu~1', seq: 1 })).toBe(false);
   });
 
-  it('joined with the empty vector is unchanged', () => {
+  it('united with the empty vector is unchanged', () => {
     const vector = new Map([['us~1', 3]]);
-    expect(join(emptyVector, vector)).toEqual(vector);
-    expect(join(vector, emptyVector)).toBe(vector);
+    expect(union(emptyVector, vector)).toEqual(vector);
+    expect(union(vector, emptyVector)).toBe(vector);
   });
 });

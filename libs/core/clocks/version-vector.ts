@@ -64,22 +64,22 @@ export function withDot(vector: VersionVector, dot: Dot): VersionVector {
 }
 
 /** Least upper bound: every dot that `a` or `b` includes. */
-export function join(a: VersionVector, b: VersionVector): VersionVector {
+export function union(a: VersionVector, b: VersionVector): VersionVector {
   if (covers(a, b)) return a;
   if (covers(b, a)) return b;
-  const joined = copyMap(a);
-  for (const [actor, seq] of b) if ((joined.get(actor) ?? 0) < seq) joined.set(actor, seq);
-  return joined;
+  const combined = copyMap(a);
+  for (const [actor, seq] of b) if ((combined.get(actor) ?? 0) < seq) combined.set(actor, seq);
+  return combined;
 }
 
 /** Greatest lower bound: every dot that both include. */
-export function meet(a: VersionVector, b: VersionVector): VersionVector {
-  const met = new Map<Actor, number>();
+export function intersection(a: VersionVector, b: VersionVector): VersionVector {
+  const common = new Map<Actor, number>();
   for (const [actor, seq] of a) {
     const lower = Math.min(seq, b.get(actor) ?? 0);
-    if (lower > 0) met.set(actor, lower);
+    if (lower > 0) common.set(actor, lower);
   }
-  return met;
+  return common;
 }
 
 /** The greatest vector below this one that includes none of the dots. */

@@ -1,5 +1,12 @@
 import type { Actor } from '../clocks/dot.js';
-import { covers, includes, meet, seqOf, withoutDots, type VersionVector } from '../clocks/version-vector.js';
+import {
+  covers,
+  includes,
+  intersection,
+  seqOf,
+  withoutDots,
+  type VersionVector,
+} from '../clocks/version-vector.js';
 import { runToEnd } from '../encoding/collections.js';
 import type { Event } from '../events/event.js';
 import {
@@ -111,7 +118,7 @@ export class ConflictIndex {
     const footprints = footprintsOf(this.type, commandOfEvent(event));
     const partners: Partner[] = [];
     if (mayConflict(this.type, event, state)) {
-      const seen = meet(event.context, this.#above);
+      const seen = intersection(event.context, this.#above);
       const required = covers(seen, this.#above)
         ? this.#addConcurrentPartners(event.dot.actor, footprints, partners)
         : seen;

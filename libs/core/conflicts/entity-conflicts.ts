@@ -1,6 +1,6 @@
 import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
 import type { CopiesByDot } from '../crdt/duplicates.js';
-import { joinSummaries, mayResolve, type ConflictSummary } from '../entity/conflict-summary.js';
+import { combineSummaries, mayResolve, type ConflictSummary } from '../entity/conflict-summary.js';
 import type { EntityType } from '../entity/entity-type.js';
 import type { Event } from '../events/event.js';
 import { resolvedBy } from './resolutions.js';
@@ -56,7 +56,7 @@ export class EntityConflicts {
     if (rows.length === 0) return;
     const found = rows.map(toTracked);
     const added = new ResolutionTracker(type, copies, found).summary();
-    if (added) this.#summary = joinSummaries(this.#summary, added);
+    if (added) this.#summary = combineSummaries(this.#summary, added);
     if (this.#tracker) for (const conflict of found) this.#tracker.add(conflict);
     else this.#added.push(...found);
   }

@@ -1,9 +1,9 @@
 import { dotKey, sameDot, type Dot } from '../clocks/dot.js';
-import { covers, emptyVector, meet, withDot, type VersionVector } from '../clocks/version-vector.js';
+import { covers, emptyVector, intersection, withDot, type VersionVector } from '../clocks/version-vector.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { Event } from '../events/event.js';
 import { commandsOf, stampOfEvent, type ExecutedCommand, type CopiesByDot } from '../crdt/duplicates.js';
-import { joinSummaries, type ConflictSummary } from '../entity/conflict-summary.js';
+import { combineSummaries, type ConflictSummary } from '../entity/conflict-summary.js';
 import type { EntityType } from '../entity/entity-type.js';
 import {
   resolvedBy,
@@ -59,7 +59,7 @@ export class ResolutionTracker {
       resolvers: emptyVector,
       conflicts: [],
     }));
-    group.least = meet(group.least, sides);
+    group.least = intersection(group.least, sides);
     for (const resolver of resolutions.values())
       if (resolver) group.resolvers = withDot(group.resolvers, resolver.dot);
     group.conflicts.push(conflict);
@@ -113,7 +113,7 @@ export class ResolutionTracker {
   summary(): ConflictSummary | undefined {
     let summary: ConflictSummary | undefined;
     for (const { least, resolvers } of this.#groups())
-      summary = joinSummaries(summary, { isOpen: this.#unresolved.size > 0, sides: [least], resolvers });
+      summary = combineSummaries(summary, { isOpen: this.#unresolved.size > 0, sides: [least], resolvers });
     return summary;
   }
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { dotKey } from '../clocks/dot.js';
-import { meet, type VersionVector } from '../clocks/version-vector.js';
+import { intersection, type VersionVector } from '../clocks/version-vector.js';
 import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
 import {
   historySteps,
@@ -63,5 +63,5 @@ function stableBefore(order: readonly Event[], from: number): VersionVector {
   return order
     .slice(from)
     .map(({ context }) => context)
-    .reduce((a, b) => meet(a, b), new Map(order.map(({ dot }) => [dot.actor, Infinity])));
+    .reduce((a, b) => intersection(a, b), new Map(order.map(({ dot }) => [dot.actor, Infinity])));
 }

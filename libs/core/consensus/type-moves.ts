@@ -9,7 +9,7 @@
  */
 
 import type { Actor } from '../clocks/dot.js';
-import { join, emptyVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
+import { union, emptyVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
 import type { Event } from '../events/event.js';
 import type { EntityType } from '../entity/entity-type.js';
 import type { PhaseCheck } from '../entity/readiness.js';
@@ -199,7 +199,7 @@ export function isClosedByAll(
  */
 export function strongBaseVector(closed: VersionVector, stored: Iterable<VersionVector>): VersionVector {
   let all: VersionVector = emptyVector;
-  for (const vector of stored) all = join(all, vector);
+  for (const vector of stored) all = union(all, vector);
   const base = new Map(all);
   for (const [actor, seq] of closed) base.set(actor, seq);
   return base;

@@ -2,7 +2,7 @@ import type { Actor } from '../clocks/dot.js';
 import {
   causalSize,
   emptyVector,
-  join,
+  union,
   seqOf,
   withDot,
   type VersionVector,
@@ -42,13 +42,13 @@ export function causalRanks(retried: readonly Copies[]): (command: Copies) => nu
   const pasts = new Map<Copies, VersionVector>();
   function pastOf(command: Copies): VersionVector {
     let past = emptyVector;
-    for (const { dot, context } of command) past = withDot(join(past, context), dot);
-    for (const seen of lastSeenBy(command)) past = join(past, pasts.get(seen) ?? emptyVector);
+    for (const { dot, context } of command) past = withDot(union(past, context), dot);
+    for (const seen of lastSeenBy(command)) past = union(past, pasts.get(seen) ?? emptyVector);
     return past;
   }
 
   for (const cycle of stronglyConnected(retried, lastSeenBy)) {
-    const past = cycle.reduce((all, command) => join(all, pastOf(command)), emptyVector);
+    const past = cycle.reduce((all, command) => union(all, pastOf(command)), emptyVector);
     for (const command of cycle) pasts.set(command, past);
   }
   return (command) => causalSize(pasts.get(command) ?? pastOf(command));

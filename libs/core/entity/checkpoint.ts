@@ -5,8 +5,8 @@ import {
   emptyVector,
   encodeVector,
   includes,
-  join,
-  meet,
+  union,
+  intersection,
   withDot,
   withoutDots,
   type VersionVector,
@@ -197,7 +197,9 @@ function lastOfFullStreams(page: readonly Event[], limit: number): readonly Even
 /** The part of a vector that all events have seen, together with everything in the state. */
 function seenByAll(events: readonly Event[], vector: VersionVector, state: VersionVector): VersionVector {
   const haveSeenState = events.every(({ context }) => covers(context, state));
-  return haveSeenState ? events.reduce((seen, { context }) => meet(seen, context), vector) : emptyVector;
+  return haveSeenState
+    ? events.reduce((seen, { context }) => intersection(seen, context), vector)
+    : emptyVector;
 }
 
 function lastOf(events: readonly Event[], before: VersionVector): VersionVector {
@@ -238,14 +240,14 @@ export function canStartFrom(type: EntityType, { fields }: EntityState): boolean
 function checkpointVector(events: readonly Event[], upTo: VersionVector, from: VersionVector): VersionVector {
   const seen = lastOf(events, emptyVector);
   const commands = groupIntoCommands(events);
-  let through = join(from, meet(seen, upTo));
+  let through = union(from, intersection(seen, upTo));
   for (let isLowered = true; isLowered;) {
     isLowered = false;
     // The latest first: with them, those that they had seen may be left out too.
     for (const command of commands.toReversed()) {
       const within = command.copies.filter(({ dot }) => includes(through, dot));
       if (within.length === 0 || command.copies.every(({ context }) => covers(through, context))) continue;
-      through = join(
+      through = union(
         from,
         withoutDots(
           through,

@@ -2,8 +2,8 @@ import {
   covers,
   decodeVector,
   encodeVector,
-  join,
-  meet,
+  union,
+  intersection,
   type VersionVector,
 } from '../clocks/version-vector.js';
 import { assert } from '../encoding/assert.js';
@@ -33,18 +33,18 @@ export function mayResolve(
 }
 
 /** The summary of the conflicts of both. */
-export function joinSummaries(a: ConflictSummary | undefined, b: ConflictSummary): ConflictSummary {
+export function combineSummaries(a: ConflictSummary | undefined, b: ConflictSummary): ConflictSummary {
   if (a === undefined) return b;
   const sides = new Map<string, VersionVector>();
   for (const side of [...a.sides, ...b.sides]) {
     const actors = [...side.keys()].sort().join('\n');
     const known = sides.get(actors);
-    sides.set(actors, known === undefined ? side : meet(known, side));
+    sides.set(actors, known === undefined ? side : intersection(known, side));
   }
   return {
     isOpen: a.isOpen || b.isOpen,
     sides: [...sides.values()],
-    resolvers: join(a.resolvers, b.resolvers),
+    resolvers: union(a.resolvers, b.resolvers),
   };
 }
 

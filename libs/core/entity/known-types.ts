@@ -4,7 +4,7 @@ import { policyFromDescription, withoutSchemas } from '../crdt/from-description.
 import type { AnyPolicy } from '../crdt/policy.js';
 import { replacing } from '../crdt/replaced-policy.js';
 import type { EntityType, EntityTypes, Field } from './entity-type.js';
-import { joinPolicies, type FieldDescription, type TypeDescription } from './type-compatibility.js';
+import { combinePolicies, type FieldDescription, type TypeDescription } from './type-compatibility.js';
 
 /** What a process knows of the regions whose code declares a field. */
 export interface Declarations {
@@ -73,9 +73,9 @@ function fieldOf(
 /** The declared policy, with further statuses that its description has; `undefined` if the description is of another policy. */
 function policyWithStatuses(policy: AnyPolicy, described: Json): AnyPolicy | undefined {
   const description = withoutSchemas(policy.description);
-  const joined = joinPolicies(description, described);
-  if (joined === undefined) return undefined;
-  if (canonicalText(joined) === canonicalText(description)) return policy;
+  const combined = combinePolicies(description, described);
+  if (combined === undefined) return undefined;
+  if (canonicalText(combined) === canonicalText(description)) return policy;
   // Only statuses can be added. They have no schema.
-  return policyFromDescription(joined) ?? policy;
+  return policyFromDescription(combined) ?? policy;
 }

@@ -4,8 +4,8 @@ import type { Json } from '../encoding/json.js';
 import type { EntityTypes } from './entity-type.js';
 import {
   findDifferences,
-  joinDescriptions,
-  joinPolicies,
+  combineDescriptions,
+  combinePolicies,
   type FieldDescription,
   type TypeDescription,
 } from './type-compatibility.js';
@@ -116,7 +116,7 @@ function withinLimits(
     }
     const before = stored.get(description.name);
     const room = Math.min(lengthLeft, typeLengthMax - lengthOf(before));
-    const merged = joinDescriptions(before, learnedFrom(source, description));
+    const merged = combineDescriptions(before, learnedFrom(source, description));
     const { fields, length } = fieldsThatFit(description, { before, merged, room });
     lengthLeft -= length;
     accepted.push({ ...description, fields });
@@ -191,7 +191,7 @@ function withoutLoneRevisions(
     const own = declared.get(learned.name)?.fields.get(name)?.policy.description;
     const before = fieldsBefore.get(name);
     if (own === undefined || !before) return [name, field];
-    const isAlike = (policy: Json): boolean => joinPolicies(field.policy, policy) !== undefined;
+    const isAlike = (policy: Json): boolean => combinePolicies(field.policy, policy) !== undefined;
     if (isAlike(withoutSchemas(own)) || isAlike(before.policy)) return [name, field];
     const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
     const { revision: _revision, ...disputed } = field;
@@ -202,7 +202,7 @@ function withoutLoneRevisions(
 
 /** Whether a description has something that the one before lacks. */
 function isNew(before: TypeDescription | undefined, description: TypeDescription): boolean {
-  return !before || canonicalText(joinDescriptions(before, description)) !== canonicalText(before);
+  return !before || canonicalText(combineDescriptions(before, description)) !== canonicalText(before);
 }
 
 /** As a map, because another region may give a field the name of a property of `Object`. */

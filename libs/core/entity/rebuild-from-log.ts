@@ -1,7 +1,7 @@
 import { assert } from '../encoding/assert.js';
 import { compareDots, type Actor, type Dot } from '../clocks/dot.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
-import { causalSize, includes, join, emptyVector, type VersionVector } from '../clocks/version-vector.js';
+import { causalSize, includes, union, emptyVector, type VersionVector } from '../clocks/version-vector.js';
 import type { Event } from '../events/event.js';
 import {
   type ExecutedCommand,
@@ -79,9 +79,9 @@ export function rebuildFromLog(
     .flatMap((command) => command.copies.map(({ dot }) => dot))
     .filter((dot) => !includes(start.seen, dot) && (!through || includes(through, dot)));
   return {
-    seen: join(start.seen, vectorOf(added)),
+    seen: union(start.seen, vectorOf(added)),
     events: start.events + added.length,
-    liveUpdates: join(
+    liveUpdates: union(
       isDeleted ? withoutRemoved(start.liveUpdates, isRemoved) : start.liveUpdates,
       vectorOf(liveUpdates),
     ),
@@ -222,7 +222,7 @@ function resolveDeletes(
     const stamp = stampFor(command);
     stamps.push(stamp);
     latest = [...latest.filter((earlier) => !stamp.everyCopyCovers(earlier)), stamp.dot];
-    for (const { context } of command.copies) removed = join(removed, context);
+    for (const { context } of command.copies) removed = union(removed, context);
   }
   const areAllSeenBy = (command: ExecutedCommand): boolean =>
     latest.every((dot) => command.copies.some(({ context }) => includesCopyOf(context, dot, copies)));

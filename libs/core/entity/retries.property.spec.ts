@@ -8,7 +8,7 @@ import {
 } from '@atoll/test/properties/entity-histories.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
-import { covers, emptyVector, includes, join, type VersionVector } from '../clocks/version-vector.js';
+import { covers, emptyVector, includes, union, type VersionVector } from '../clocks/version-vector.js';
 import { custom, text } from '../crdt/policies.js';
 import type { AnyPolicy, Operation } from '../crdt/policy.js';
 import type { Event } from '../events/event.js';
@@ -53,7 +53,7 @@ function withoutEarlierCopy(events: readonly Event[], copy: Event): readonly Eve
   const later = known.filter(({ dot }) => others.includes(dot));
   const addsNothing = (vectorOf: (event: Event) => VersionVector): boolean =>
     covers(
-      later.map(vectorOf).reduce((a, b) => join(a, b), emptyVector),
+      later.map(vectorOf).reduce((a, b) => union(a, b), emptyVector),
       vectorOf(copy),
     );
   const isEarlier = later.some(({ time }) => compareTimes(time, copy.time) > 0);

@@ -1,5 +1,5 @@
 import type { Json } from '../encoding/json.js';
-import { joinPolicies, type FieldDescription, type TypeDescription } from './type-compatibility.js';
+import { combinePolicies, type FieldDescription, type TypeDescription } from './type-compatibility.js';
 
 /*
  * A dispute about a policy usually ends at the start of a process, with a revision of the field (`declareType`). That needs a
@@ -24,7 +24,7 @@ export function findRevisions(
   const fields = Object.entries(stored.fields).flatMap(([name, field]): [string, FieldDescription][] => {
     const own = ownFields.get(name);
     const { policy, fallback, revision = 0 } = field;
-    if (own && joinPolicies(own.policy, policy) === undefined)
+    if (own && combinePolicies(own.policy, policy) === undefined)
       return isAbandoned(name, field, own.policy, declarations)
         ? [[name, { ...own, revision: revision + 1 }]]
         : [];
@@ -43,7 +43,8 @@ function isAbandoned(
   { fieldsOfOthers }: TypeDeclarations,
 ): boolean {
   const declaring = [...fieldsOfOthers].filter(([, fields]) => fields.has(name));
-  const isAlike = (region: string): boolean => joinPolicies(ownPolicy, others[region] ?? null) !== undefined;
+  const isAlike = (region: string): boolean =>
+    combinePolicies(ownPolicy, others[region] ?? null) !== undefined;
   return isLearned === true && declaring.length > 0 && declaring.every(([region]) => isAlike(region));
 }
 

@@ -18,7 +18,7 @@ import {
   describeType,
   findDifferences,
   findIncompatibilities,
-  joinDescriptions,
+  combineDescriptions,
   type TypeDescription,
 } from './type-compatibility.js';
 
@@ -132,7 +132,7 @@ describe('a declaration', () => {
     const { fields } = change({ gift: counter() });
     const replaced = cart({ fields: {} });
     const gift = { ...fields.gift!, isLearned: true, revision: 1 };
-    const stored = joinDescriptions(cart(), { ...replaced, fields: { gift } });
+    const stored = combineDescriptions(cart(), { ...replaced, fields: { gift } });
     expect(findIncompatibilities(stored, cart())).toEqual([]);
     expect(declareType(stored, cart())).toEqual(stored);
   });
@@ -150,7 +150,7 @@ describe('a declaration', () => {
   });
 });
 
-describe('joined descriptions', () => {
+describe('combined descriptions', () => {
   const short = cart({ fields: { state: orderedStatus(['open', 'sent']), count: counter() } });
   const long = cart({ fields: { state: orderedStatus(['open', 'paid', 'sent']), tags: addWinsSet() } });
 
@@ -158,15 +158,15 @@ describe('joined descriptions', () => {
     const whole = cart({
       fields: { state: orderedStatus(['open', 'paid', 'sent']), count: counter(), tags: addWinsSet() },
     });
-    expect(joinDescriptions(short, long)).toEqual(whole);
-    expect(joinDescriptions(long, short)).toEqual(whole);
-    expect(joinDescriptions(whole, short)).toEqual(whole);
+    expect(combineDescriptions(short, long)).toEqual(whole);
+    expect(combineDescriptions(long, short)).toEqual(whole);
+    expect(combineDescriptions(whole, short)).toEqual(whole);
   });
 
   it('keep the first policy where they differ', () => {
-    expect(joinDescriptions(cart({ fields: { count: counter() } }), change({ count: addWinsSet() }))).toEqual(
-      change({ count: counter() }),
-    );
+    expect(
+      combineDescriptions(cart({ fields: { count: counter() } }), change({ count: addWinsSet() })),
+    ).toEqual(change({ count: counter() }));
   });
 });
 

@@ -102,7 +102,7 @@ export function findIncompatibilities(
 
 /** Whether another region declares the field as the code does now, and not as before. */
 function isDeclaredElsewhere({ others = {} }: FieldDescription, now: FieldDescription): boolean {
-  return Object.values(others).some((policy) => joinPolicies(now.policy, policy) !== undefined);
+  return Object.values(others).some((policy) => combinePolicies(now.policy, policy) !== undefined);
 }
 
 /**
@@ -122,7 +122,7 @@ export function findDifferences(before: TypeDescription, now: TypeDescription): 
     found.push({ detail: `${name}: partitionBy decides the shard of an entity, and differs from before` });
   for (const [field, { policy: was }] of Object.entries(before.fields)) {
     const is = Object.hasOwn(now.fields, field) ? now.fields[field]?.policy : undefined;
-    if (is === undefined || joinPolicies(was, is) !== undefined) continue;
+    if (is === undefined || combinePolicies(was, is) !== undefined) continue;
     const detail = `was ${nameOf(was)} and is ${nameOf(is)}; keep it as it was and declare a new field`;
     found.push({ field, detail: `${name}.${field} ${detail}` });
   }
@@ -134,23 +134,26 @@ export function findDifferences(before: TypeDescription, now: TypeDescription): 
  *
  * @param type `undefined`: the type was not described before
  */
-export function joinDescriptions(type: TypeDescription | undefined, other: TypeDescription): TypeDescription {
-  if (!type) return joinDescriptions({ ...other, fields: {} }, other);
+export function combineDescriptions(
+  type: TypeDescription | undefined,
+  other: TypeDescription,
+): TypeDescription {
+  if (!type) return combineDescriptions({ ...other, fields: {} }, other);
   const fields = Object.entries(other.fields).map(([field, described]): [string, FieldDescription] => {
     const known = Object.hasOwn(type.fields, field) ? type.fields[field] : undefined;
-    return [field, known ? joinFields(known, described) : storedField(described)];
+    return [field, known ? combineFields(known, described) : storedField(described)];
   });
   return { ...type, fields: { ...type.fields, ...Object.fromEntries(fields) } };
 }
 
-function joinFields(field: FieldDescription, other: FieldDescription): FieldDescription {
+function combineFields(field: FieldDescription, other: FieldDescription): FieldDescription {
   const [later, earlier] = revisionOf(other) > revisionOf(field) ? [other, field] : [field, other];
-  const joined = joinPolicies(later.policy, earlier.policy);
-  const policy = joined ?? later.policy;
+  const combined = combinePolicies(later.policy, earlier.policy);
+  const policy = combined ?? later.policy;
   return storedField({
     ...later,
     policy,
-    isLearned: later.isLearned === true && (earlier.isLearned === true || !joined),
+    isLearned: later.isLearned === true && (earlier.isLearned === true || !combined),
     others: { ...field.others, ...other.others },
     // Later events of a region under this policy do not undo its earlier ones.
     writers: { ...field.writers, ...differingFrom(policy, other.writers) },
@@ -180,7 +183,7 @@ function storedField({
 /** The regions that have another policy; `undefined` if there is none. */
 function differingFrom(policy: Json, byRegion: FieldDescription['others'] = {}): FieldDescription['others'] {
   const differing = Object.entries(byRegion).filter(
-    ([, other]) => other !== null && joinPolicies(policy, other) === undefined,
+    ([, other]) => other !== null && combinePolicies(policy, other) === undefined,
   );
   return differing.length > 0 ? Object.fromEntries(differing) : undefined;
 }
@@ -195,24 +198,24 @@ const revisionOf = ({ revision = 0 }: FieldDescription): number => revision;
 export function declareType(stored: TypeDescription, now: TypeDescription): TypeDescription {
   const fields = Object.entries(now.fields).map(([name, field]): [string, FieldDescription] => {
     const before = Object.hasOwn(stored.fields, name) ? stored.fields[name] : undefined;
-    if (!before || joinPolicies(field.policy, before.policy) !== undefined) return [name, field];
+    if (!before || combinePolicies(field.policy, before.policy) !== undefined) return [name, field];
     if (isDeclaredElsewhere(before, field)) return [name, { ...field, revision: revisionOf(before) + 1 }];
     // The region has applied a learned policy, unless that is a custom one.
     const isApplied = before.isLearned === true && policyFromDescription(before.policy) !== undefined;
     return [name, isApplied ? before : field];
   });
-  return joinDescriptions({ ...now, fields: Object.fromEntries(fields) }, stored);
+  return combineDescriptions({ ...now, fields: Object.fromEntries(fields) }, stored);
 }
 
 /**
  * A description that both regions can apply the field by: the first one, with all statuses of either. `undefined` if they apply it
  * differently.
  */
-export function joinPolicies(one: Json, other: Json): Json | undefined {
+export function combinePolicies(one: Json, other: Json): Json | undefined {
   if (!isObject(one) || !isObject(other)) return undefined;
   if (canonicalText(fixedPartOf(one)) !== canonicalText(fixedPartOf(other))) return undefined;
   if (one.of !== undefined || other.of !== undefined) {
-    const of = joinPolicies(one.of ?? null, other.of ?? null);
+    const of = combinePolicies(one.of ?? null, other.of ?? null);
     return of === undefined ? undefined : { ...one, of };
   }
   const [shorter, longer] = [statusesOf(one), statusesOf(other)].sort(

@@ -1,5 +1,5 @@
 import { regionOf, type Actor } from '../clocks/dot.js';
-import { covers, emptyVector, join, type VersionVector } from '../clocks/version-vector.js';
+import { covers, emptyVector, union, type VersionVector } from '../clocks/version-vector.js';
 import { laterEpoch, noEpoch, type Epoch } from '../consensus/epoch.js';
 import { assert } from '../encoding/assert.js';
 import { removedByAll } from './removals.js';
@@ -182,7 +182,7 @@ export function advanceJoin(state: JoinState, fact: JoinFact): JoinTransition {
 
 /** The events that the other regions stored when they last responded. */
 export function requiredVector({ reports }: JoinState): VersionVector {
-  return [...reports.values()].reduce((required, { stored }) => join(required, stored), emptyVector);
+  return [...reports.values()].reduce((required, { stored }) => union(required, stored), emptyVector);
 }
 
 /**

@@ -6,7 +6,7 @@ import { shardsMax } from '../events/sharding.js';
 import {
   unstableDependencies,
   dependsOnItself,
-  joinDependencies,
+  combineDependencies,
   missingDependency,
   type Dependencies,
 } from './dependencies.js';
@@ -30,12 +30,12 @@ test('a causal command depends on the unstable cursors of its session', () => {
 test('an entity keeps the dependencies of its events until they are stable', () => {
   const one = deps({ 0: 'eu:3', 4: 'us:2' });
   const other = deps({ 0: 'eu:1 us:5' });
-  expect(joinDependencies(undefined, one, nothing)).toEqual(one);
-  expect(joinDependencies(one, undefined, nothing)).toEqual(one);
-  expect(joinDependencies(one, other, nothing)).toEqual(deps({ 0: 'eu:3 us:5', 4: 'us:2' }));
-  expect(joinDependencies(one, other, stableIn(0, 'eu:3'))).toEqual(deps({ 0: 'us:5', 4: 'us:2' }));
-  expect(joinDependencies(one, other, stableIn(0, 'eu:2'))).toEqual(deps({ 0: 'eu:3 us:5', 4: 'us:2' }));
-  expect(joinDependencies(undefined, undefined, nothing)).toBeUndefined();
+  expect(combineDependencies(undefined, one, nothing)).toEqual(one);
+  expect(combineDependencies(one, undefined, nothing)).toEqual(one);
+  expect(combineDependencies(one, other, nothing)).toEqual(deps({ 0: 'eu:3 us:5', 4: 'us:2' }));
+  expect(combineDependencies(one, other, stableIn(0, 'eu:3'))).toEqual(deps({ 0: 'us:5', 4: 'us:2' }));
+  expect(combineDependencies(one, other, stableIn(0, 'eu:2'))).toEqual(deps({ 0: 'eu:3 us:5', 4: 'us:2' }));
+  expect(combineDependencies(undefined, undefined, nothing)).toBeUndefined();
 });
 
 test('an event waits for the first dependency that is not covered', () => {

@@ -1,6 +1,6 @@
 import type { Dot } from '../clocks/dot.js';
 import { includes, type VersionVector } from '../clocks/version-vector.js';
-import { firstUncovered, joinSessions, withoutStable, type SessionCursors } from './session-token.js';
+import { firstUncovered, combineSessions, withoutStable, type SessionCursors } from './session-token.js';
 
 /** Cursors per shard on which an event or entity depends, as in a session token (PROTOCOL §7). */
 export type Dependencies = SessionCursors;
@@ -32,13 +32,13 @@ export function unstableDependencies(
  *
  * @returns `undefined` if nothing remains
  */
-export function joinDependencies(
+export function combineDependencies(
   kept: Dependencies | undefined,
   added: Dependencies | undefined,
   stable: (shard: number) => VersionVector,
 ): Dependencies | undefined {
   if (kept === undefined) return added && unstableDependencies(added, stable);
-  return unstableDependencies(added === undefined ? kept : joinSessions(kept, added), stable);
+  return unstableDependencies(added === undefined ? kept : combineSessions(kept, added), stable);
 }
 
 /**

@@ -3,7 +3,7 @@ import {
   decodeVector,
   encodeVector,
   includes,
-  join,
+  union,
   emptyVector,
   type VersionVector,
 } from '../clocks/version-vector.js';
@@ -17,15 +17,15 @@ export const emptySession: SessionCursors = new Map();
 
 export function withCursors(session: SessionCursors, shard: number, vector: VersionVector): SessionCursors {
   const before = session.get(shard) ?? emptyVector;
-  const joined = join(before, vector);
-  return joined === before ? session : copyMap(session).set(shard, joined);
+  const combined = union(before, vector);
+  return combined === before ? session : copyMap(session).set(shard, combined);
 }
 
-export function joinSessions(a: SessionCursors, b: SessionCursors): SessionCursors {
+export function combineSessions(a: SessionCursors, b: SessionCursors): SessionCursors {
   if (a.size === 0) return b;
-  let joined = a;
-  for (const [shard, vector] of b) joined = withCursors(joined, shard, vector);
-  return joined;
+  let combined = a;
+  for (const [shard, vector] of b) combined = withCursors(combined, shard, vector);
+  return combined;
 }
 
 /** Removes stable dots. Every region has applied them, so no read needs to wait for them. */

@@ -1,5 +1,5 @@
 import type { Actor } from '../clocks/dot.js';
-import { covers, meet, emptyVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
+import { covers, intersection, emptyVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
 
 /** What one region's heartbeat reports about one shard. */
 export interface StabilityReport {
@@ -62,7 +62,7 @@ export class StabilityTracker {
   stable(appliedHere: VersionVector, isCounted: (region: string) => boolean = () => true): VersionVector {
     let stable = appliedHere;
     for (const peer of this.peers)
-      if (isCounted(peer)) stable = meet(stable, this.confirmed.get(peer) ?? emptyVector);
+      if (isCounted(peer)) stable = intersection(stable, this.confirmed.get(peer) ?? emptyVector);
     return stable;
   }
 }

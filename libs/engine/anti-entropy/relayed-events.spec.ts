@@ -57,7 +57,7 @@ describe('events that a third region passes on', () => {
     // As after eu has stored only the first part of a range, and later fetched the rest.
     const stored = world.databases.get('eu')?.shard(shard).events.get('us~1') ?? [];
     for (const record of stored.slice(0, -1)) delete (record as { proof?: Uint8Array }).proof;
-    world.links.rejoin('ap', ['eu']);
+    world.links.reconnect('ap', ['eu']);
     const isStored = world.clock.until(
       () => world.storedOf('ap', 'us', 'likes', 'a') === 5,
       'ap stores the events',

@@ -2,7 +2,7 @@ import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import {
   emptyVector,
   includes,
-  meet,
+  intersection,
   seqOf,
   withDot,
   type VersionVector,
@@ -164,12 +164,15 @@ export function* findConflictsAgain(
   /** What all added events and their copies had seen keeps its conflicts. */
   const unaffected = withWholeCommands(seenBy(ofCommands), copies);
   let events = yield* eventsAbove(unaffected);
-  events = yield* eventsAbove(meet(unaffected, seenBy(events)));
+  events = yield* eventsAbove(intersection(unaffected, seenBy(events)));
   // Then it also matters how many others have the same partner.
-  if (events.length > pairsMax) events = yield* eventsAbove(meet(unaffected, seenBy(events)));
+  if (events.length > pairsMax) events = yield* eventsAbove(intersection(unaffected, seenBy(events)));
 
   // What an event that is not stable resolved, a concurrent one may resolve earlier.
-  const known = (yield { kind: 'conflicts', above: meet(unaffected, stable) }) as readonly TrackedConflict[];
+  const known = (yield {
+    kind: 'conflicts',
+    above: intersection(unaffected, stable),
+  }) as readonly TrackedConflict[];
   const unread = new Set(events.flatMap((event) => unreadSides(event, copies)));
   const isAffected = ({ field, low, high }: Pick<ConflictPair, 'field' | 'low' | 'high'>): boolean => {
     const older = [low, high].filter((dot) => includes(unaffected, dot)).length;

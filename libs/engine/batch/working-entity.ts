@@ -8,7 +8,7 @@ import {
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { joinDependencies, type Dependencies } from '@atoll/core/sessions/dependencies.js';
+import { combineDependencies, type Dependencies } from '@atoll/core/sessions/dependencies.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import {
@@ -176,7 +176,7 @@ export class WorkingEntity {
     let dependencies = before;
     for (const event of events)
       if (dependencies !== undefined || event.dependencies !== undefined)
-        dependencies = joinDependencies(dependencies, event.dependencies, this.context.stableVectorOf);
+        dependencies = combineDependencies(dependencies, event.dependencies, this.context.stableVectorOf);
     if (dependencies !== this.state.dependencies) this.state = { ...this.state, dependencies };
   }
 

@@ -172,7 +172,7 @@ it('a database that has a lost event of another region does not join', async () 
   const snapshotOfAp = snapshotOf(world, 'ap');
   await destroy(world, 'ap', ['us', 'eu']);
   await returnTo(world, snapshot);
-  world.links.rejoin('us', ['eu']);
+  world.links.reconnect('us', ['eu']);
   await remove(world, 'ap', ['us']);
   await joined(world, 'eu');
   world.links.healAll();

@@ -1,5 +1,5 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
-import { join } from '@atoll/core/clocks/version-vector.js';
+import { union } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { CommittedCommand } from '../executor/work-items.js';
@@ -130,5 +130,5 @@ export function isComplete(committed: CommittedCommand): committed is CommittedC
 
 function outcomeAfter(event: Event | undefined, dot: Dot): PartOutcome {
   const own = new Map([[dot.actor, dot.seq]]);
-  return { dot, seen: event ? join(event.context, own) : own, changed: event?.noop !== true };
+  return { dot, seen: event ? union(event.context, own) : own, changed: event?.noop !== true };
 }

@@ -87,7 +87,7 @@ const hasJoined = (world: MemoryWorld): Promise<void> =>
 /** The Kafka cluster of eu still has the events of its destroyed database. */
 async function joinEmpty(world: MemoryWorld, others = ['us', 'ap']): Promise<void> {
   await returnTo(world, world.emptyDatabase('eu'));
-  world.links.rejoin('eu', others);
+  world.links.reconnect('eu', others);
   await hasJoined(world);
   await world.converged();
 }
@@ -116,10 +116,10 @@ describe.each(retries)(
       'its Kafka': joinEmpty,
       async 'a restored database'(world) {
         await returnTo(world, snapshotOf(world, 'eu'));
-        world.links.rejoin('eu', ['us', 'ap']);
+        world.links.reconnect('eu', ['us', 'ap']);
         await hasJoined(world);
       },
-      'a healed link': (world) => Promise.resolve(world.links.rejoin('eu', ['us', 'ap'])),
+      'a healed link': (world) => Promise.resolve(world.links.reconnect('eu', ['us', 'ap'])),
     };
 
     it.each(Object.entries(returns))(
@@ -177,7 +177,7 @@ describe('the escrow of a lost region', () => {
     await world.clock.advance(100);
     world.links.isolate('eu', ['ap']);
     await change(world, 'us', sale, { mutationId });
-    world.links.rejoin('ap', ['us']);
+    world.links.reconnect('ap', ['us']);
     await world.clock.advance(silenceMillisMax + 1_000);
     expect(await revoke(world, 'us')).toBe(false);
     resume();
@@ -227,7 +227,7 @@ describe('the escrow of a lost region', () => {
     await joinEmpty(world);
     await change(world, 'ap', sale, await executeAlone(world, sale));
     const isRevoked = await revoke(world, 'us');
-    world.links.rejoin('eu', ['us', 'ap']);
+    world.links.reconnect('eu', ['us', 'ap']);
     await world.converged();
     expect(sale.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
     expect(isRevoked).toBe(false);
@@ -239,7 +239,7 @@ describe('the escrow of a lost region', () => {
     await removeIn(world, ['us', 'ap'], 'eu');
     expect(await revoke(world, 'us')).toBe(true);
     await change(world, 'eu', { op: 'spend', by: 1 });
-    world.links.rejoin('eu', ['us', 'ap']);
+    world.links.reconnect('eu', ['us', 'ap']);
     await world.clock.advance(10_000);
     expect(sale.by + (await sellOut(world, ['us', 'ap']))).toBe(9);
     expect(await unitsIn(world, 'us')).toMatchObject({ value: 0 });

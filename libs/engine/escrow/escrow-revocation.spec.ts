@@ -89,7 +89,7 @@ describe('escrow with a lease', () => {
     expect(await read(world, 'us')).toMatchObject({ value: 40 });
     await change(world, 'eu', { op: 'spend', by: 50 }, 10_000);
     expect(revocations(world)).toBe(1);
-    world.links.rejoin('us', ['eu', 'ap']);
+    world.links.reconnect('us', ['eu', 'ap']);
     await world.converged();
     for (const region of regions)
       expect(await read(world, region)).toMatchObject({ value: 0, escrowHere: 0 });
@@ -112,7 +112,7 @@ describe('escrow with a lease', () => {
     await world.clock.advance(2 * leaseMillis + 300);
     world.links.cut('eu', 'ap');
     await world.clock.until(() => world.storedOf('eu', 'eu', 'stock', 's') === 2, 'eu has revoked');
-    world.links.rejoin('us', ['ap']);
+    world.links.reconnect('us', ['ap']);
     await world.clock.until(() => world.storedOf('ap', 'us', 'stock', 's') === 2, 'ap stores the sale');
     await expect(change(world, 'ap', sale, 500)).rejects.toMatchObject({ code: 'escrow_lapsed' });
     world.links.delay('ap', 'eu', 10);
@@ -160,7 +160,7 @@ describe('escrow with a lease', () => {
     await world.clock.advance(2 * leaseMillis + 500);
     const short = submit(world, 'eu', { op: 'spend', by: 50 }, 500);
     await expect(world.run(short)).rejects.toMatchObject({ code: 'insufficient_rights' });
-    world.links.rejoin('us', ['eu', 'ap']);
+    world.links.reconnect('us', ['eu', 'ap']);
     await change(world, 'us', { op: 'spend', by: 50 }, 8_000);
     expect(revocations(world)).toBe(0);
   });
@@ -261,7 +261,7 @@ describe('escrow moved by an operator', () => {
     world.links.isolate('ap', ['eu']);
     const refused = await world.run(world.region('eu').revokeEscrow('us', true));
     expect(refused.counters).toMatchObject([{ done: false }]);
-    world.links.rejoin('ap', ['eu']);
+    world.links.reconnect('ap', ['eu']);
     const run = await world.run(world.region('eu').revokeEscrow('us', true));
     expect(run.counters).toMatchObject([{ entity: counter, actor: 'us~1', spend: 50, done: true }]);
     await on(world, 'eu', 'spend', 50);
@@ -278,7 +278,7 @@ describe('escrow moved by an operator', () => {
     world.links.isolate('us', ['eu']);
     await world.clock.advance(silenceMillisMax);
     await expect(revoke(), 'ap receives heartbeats').rejects.toMatchObject({ code: 'precondition_failed' });
-    world.links.rejoin('us', ['eu']);
+    world.links.reconnect('us', ['eu']);
     await world.clock.advance(1_000);
     await on(world, 'us', 'spend', 50);
     await world.converged();
@@ -293,7 +293,7 @@ describe('escrow moved by an operator', () => {
     await removeIn(world, ['eu', 'ap'], 'us');
     await world.run(world.region('eu').revokeEscrow('us', true));
     await on(world, 'eu', 'spend', 50);
-    world.links.rejoin('us', ['eu', 'ap']);
+    world.links.reconnect('us', ['eu', 'ap']);
     await world.clock.advance(10_000);
     for (const region of ['eu', 'ap'])
       expect(await value(world, region)).toEqual({ value: 0, escrowHere: 0 });

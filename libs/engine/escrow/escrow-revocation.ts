@@ -7,7 +7,7 @@ import {
   type Actor,
   type Dot,
 } from '@atoll/core/clocks/dot.js';
-import { join, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { majorityOf } from '@atoll/core/sessions/acks.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -208,7 +208,7 @@ export class EscrowRevocation {
       throw new RevocationFailed(`${responses.length} other regions responded, ${needed} are needed`);
     const state = this.parts.workQueue.stateOf(shard);
     if (state === undefined) throw new RevocationFailed('another process owns the shard now');
-    return responses.reduce(join, storedVector(state));
+    return responses.reduce(union, storedVector(state));
   }
 
   /** Votes for the proposal of another region. @throws OperatingError if this region does not agree */

@@ -1,4 +1,4 @@
-import { covers, emptyVector, join, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { covers, emptyVector, union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Limits } from '../ports/limits.js';
 import type { ShardDecision } from './shard-decision.js';
 
@@ -27,7 +27,7 @@ export async function applyDependents(
     const decision = byShard.get(shard);
     if (!decision) return causal(shard);
     const vector = decision.batch.causalVector();
-    reliedOn.set(decision, join(reliedOn.get(decision) ?? emptyVector, vector));
+    reliedOn.set(decision, union(reliedOn.get(decision) ?? emptyVector, vector));
     return vector;
   };
   /** What each shard had applied when the events that wait for it were checked. */

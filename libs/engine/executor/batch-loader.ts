@@ -3,7 +3,7 @@ import {
   covers,
   emptyVector,
   includes,
-  meet,
+  intersection,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { assert } from '@atoll/core/encoding/assert.js';
@@ -197,7 +197,7 @@ export class BatchLoader {
     const cached = data.entity(key);
     // The new tail replaces the one before, which other events of the batch need.
     const before = data.tailAbove(key) ?? cached?.tailAbove;
-    const above = before ? meet(need.above, before) : need.above;
+    const above = before ? intersection(need.above, before) : need.above;
     const { postponable } = need;
     const { state = emptyEntity } = cached ?? {};
     const type = this.context.types.get(need.entity.type);
@@ -235,7 +235,7 @@ export class BatchLoader {
       if (bytesLeft <= 0) return;
       const cached = data.entity(key);
       if (!cached || data.tailAbove(key)) continue;
-      const known = events.reduce((least, { context }) => meet(least, context), cached.tailAbove);
+      const known = events.reduce((least, { context }) => intersection(least, context), cached.tailAbove);
       if (covers(known, cached.tailAbove)) continue;
       // The other side of a conflict can need earlier events.
       const above = cached.state.events < eventsAheadMax ? emptyVector : known;

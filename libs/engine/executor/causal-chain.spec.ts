@@ -55,7 +55,7 @@ class Partition {
       this.checkOrder();
       return fenced;
     };
-    this.world.links.rejoin('us', ['eu']);
+    this.world.links.reconnect('us', ['eu']);
   }
 
   /** Number of applied events per session. */

@@ -3,7 +3,7 @@ import {
   causalSize,
   covers,
   includes,
-  meet,
+  intersection,
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
@@ -411,7 +411,7 @@ class EntityHistory {
   }
 
   async above(vector: VersionVector): Promise<readonly Event[]> {
-    const from = meet(vector, this.from);
+    const from = intersection(vector, this.from);
     if (!covers(from, this.from)) {
       for await (const page of this.source.pages(from)) {
         const missing = page.filter(({ dot }) => includes(this.from, dot));

@@ -66,7 +66,7 @@ describe('a region that returns to a snapshot', () => {
     await book(world, 'us', 'sold');
     // Only us and eu store it. Now eu forgets it, and ap could elect a leader with eu.
     world.links.isolate('us', ['eu']);
-    world.links.rejoin('ap', ['eu']);
+    world.links.reconnect('ap', ['eu']);
     await returnTo(world, snapshot);
     const promisesOfEu = (): string[] =>
       [...world.databases.get('eu')!.shards.values()].map(({ promised }) => promised);
@@ -74,7 +74,7 @@ describe('a region that returns to a snapshot', () => {
     await world.clock.advance(30_000);
     expect(promisesOfEu()).toEqual(restored);
     expect(world.region('eu').refusal?.message).toContain('us');
-    world.links.rejoin('us', ['eu', 'ap']);
+    world.links.reconnect('us', ['eu', 'ap']);
     await joined(world, 'eu');
     for (const region of regions) expect(await seatIn(world, region)).toBe('sold');
   });
@@ -153,7 +153,7 @@ it('a session that has seen lost writes learns of them once, in every region', a
   const { session } = await like(world, 'eu');
   await returnTo(world, snapshot);
   world.loseRecordsTo('eu', false);
-  world.links.rejoin('eu', ['us', 'ap']);
+  world.links.reconnect('eu', ['us', 'ap']);
   await joined(world, 'eu');
   await world.clock.advance(2_000);
   for (const region of regions) {
@@ -177,7 +177,7 @@ it('has again what only the Kafka cluster of its region has', async () => {
   for (let count = 0; count < 5; count += 1) await like(world, 'eu');
   await world.clock.advance(1_000);
   await world.run(world.region('eu').stop());
-  world.links.rejoin('eu', ['us', 'ap']);
+  world.links.reconnect('eu', ['us', 'ap']);
   await returnTo(world, snapshot);
   await joined(world, 'eu');
   await world.converged();
@@ -198,7 +198,7 @@ it('has again what another region had begun to store when its process failed', a
     if (stored() > 0) throw new LogUnavailable('the database is away');
     return commit(...parts);
   };
-  world.links.rejoin('eu', ['us']);
+  world.links.reconnect('eu', ['us']);
   await world.clock.until(() => stored() > 0, 'us stores the first events');
   await world.run(world.region('eu').stop());
   await world.run(world.region('us').stop());
@@ -242,7 +242,7 @@ describe('an earlier database that still responds', () => {
     const current = world.databases.get('eu')!;
     world.links.isolate('ap', ['eu']);
     await world.restore('eu', old);
-    world.links.rejoin('us', ['eu']);
+    world.links.reconnect('us', ['eu']);
     return { world, current };
   }
 

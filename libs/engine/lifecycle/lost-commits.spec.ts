@@ -44,7 +44,7 @@ describe('a region whose volume was restored from a snapshot', () => {
     world.links.isolate('us', ['eu', 'ap']);
     await world.restore('us', snapshot);
     for (let count = 0; count < 6; count += 1) await write(world);
-    world.links.rejoin('us', ['eu', 'ap']);
+    world.links.reconnect('us', ['eu', 'ap']);
     await world.clock.advance(10_000);
     await expect(write(world)).rejects.toMatchObject(stopped('us~1:0:5'));
   });

@@ -105,7 +105,7 @@ it('a removed region returns with its old database, and joins', async () => {
   for (const region of ['us', 'ap']) await remove(world, region);
   for (const region of ['us', 'ap']) await isRemoved(world, region);
   await like(world, 'us');
-  world.links.rejoin('eu', ['us', 'ap']);
+  world.links.reconnect('eu', ['us', 'ap']);
   await world.restore('eu', old.withActor('eu~2', ['eu~1']));
   await joined(world, 'eu');
   await like(world, 'eu');
@@ -119,7 +119,7 @@ it('a removed region returns with its old database, and joins', async () => {
 it('a database that was removed while it joined is not accepted', async () => {
   const world = await started();
   await destroyed(world);
-  world.links.rejoin('eu', ['us']);
+  world.links.reconnect('eu', ['us']);
   await loseDatabase(world, 'eu', 'eu~2', ['eu~1']);
   await world.clock.advance(8_000);
   world.links.isolate('eu', ['us']);

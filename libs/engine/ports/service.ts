@@ -500,7 +500,7 @@ export interface RegionService {
     deliver: (notice: ChangeNotice) => Promise<void>,
   ): RunningFeed;
   /** One session token that covers all of the given ones. @throws OperatingError invalid_session */
-  joinSessions(sessions: Iterable<string | SessionCursors>): string;
+  combineSessions(sessions: Iterable<string | SessionCursors>): string;
   /** Asks the other regions. One that has just become silent delays the result by half a second. */
   status(): Promise<ServiceStatus>;
   localStatus(): Promise<LocalStatus>;

@@ -1,5 +1,5 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
-import { join, meet, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { union, intersection, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { countedRegions, majorityOf } from '@atoll/core/sessions/acks.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -96,7 +96,7 @@ export class FreshReads {
     ]);
     let target = own;
     for (const [region, response] of responses) {
-      target = join(target, response.stored);
+      target = union(target, response.stored);
       antiEntropy.receiveCursors(region, shard, response);
     }
     const waitFor = async (vector: VersionVector, untilMillis: number): Promise<VersionVector> => {
@@ -143,7 +143,7 @@ export class FreshReads {
         const left = Math.max(1, deadlineMillis - clock.monotonicMillis());
         const { stored } = await peers.cursors(origin, shard, left);
         for (const actor of claimed.keys()) if (regionOf(actor) === origin) confirmed.delete(actor);
-        for (const [actor, seq] of meet(claimed, stored))
+        for (const [actor, seq] of intersection(claimed, stored))
           if (regionOf(actor) === origin) confirmed.set(actor, seq);
       });
     await Promise.allSettled(responses);

@@ -4,7 +4,7 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Level } from '@atoll/core/sessions/level.js';
-import { joinSessions, withCursors, type SessionCursors } from '@atoll/core/sessions/session-token.js';
+import { combineSessions, withCursors, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
 import type { ReadOutcome } from '../ports/service.js';
 import type { Sessions } from './sessions.js';
@@ -35,7 +35,7 @@ export interface ReadState extends Omit<ReadRequest, 'level' | 'deadlineMillis'>
 /** The session after the read: it also covers what was read and, at level causal, its dependencies (PROTOCOL §7). */
 export function sessionAfter({ session, shard, state, causal }: ReadState): SessionCursors {
   const seen = withCursors(session, shard, state.seen);
-  return causal && state.dependencies ? joinSessions(seen, state.dependencies) : seen;
+  return causal && state.dependencies ? combineSessions(seen, state.dependencies) : seen;
 }
 
 /** The parts of a result that depend on the entity's type. */

@@ -2,7 +2,7 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import {
   covers,
   includes,
-  join,
+  union,
   emptyVector,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
@@ -230,7 +230,7 @@ export class Reader {
     { entity, shard, session, deadlineMillis }: ReadRequest,
     seen: VersionVector,
   ): Promise<'nothing' | 'pending' | 'quarantined'> {
-    const depends = join(session.get(shard) ?? emptyVector, seen);
+    const depends = union(session.get(shard) ?? emptyVector, seen);
     for (;;) {
       const rows = await this.unapplied(entity, shard);
       const blocking = rows.filter(({ dot }) => includes(depends, dot));

@@ -1,7 +1,7 @@
 import {
   formatCompactSession,
   emptySession,
-  joinSessions,
+  combineSessions,
   parseCompactSession,
   withoutStable,
   type SessionCursors,
@@ -66,7 +66,7 @@ export class Sessions {
       this.known.add(token, unstable);
       return token;
     }
-    return this.sign(joinSessions(withoutStable(this.parts.allCursors(), this.parts.stable), unstable));
+    return this.sign(combineSessions(withoutStable(this.parts.allCursors(), this.parts.stable), unstable));
   }
 
   /** A token for exactly these cursors. */
@@ -127,7 +127,7 @@ export class Sessions {
     if (tokens === undefined) return emptySession;
     const alone = this.known.get(tokens);
     if (alone) return alone;
-    let joined = emptySession;
+    let combined = emptySession;
     for (const part of tokens.split(',')) {
       const token = part.trim();
       const session = this.known.get(token) ?? this.verify(token);
@@ -135,9 +135,9 @@ export class Sessions {
         throw new OperatingError('invalid_session', 'the session token was not issued by this system');
       // A substring would keep the whole header in memory.
       if (token === tokens) this.known.add(token, session);
-      joined = joinSessions(joined, session);
+      combined = combineSessions(combined, session);
     }
-    return joined;
+    return combined;
   }
 
   private verify(token: string): SessionCursors | undefined {

@@ -2,7 +2,7 @@ import { formatDot } from '@atoll/core/clocks/dot.js';
 import {
   emptySession,
   firstUncovered,
-  joinSessions,
+  combineSessions,
   type SessionCursors,
 } from '@atoll/core/sessions/session-token.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -333,11 +333,12 @@ export class RegionProcess implements RegionService {
     return { stop: () => feed.stop(), started: feed.started, ended };
   }
 
-  joinSessions(all: Iterable<string | SessionCursors>): string {
+  combineSessions(all: Iterable<string | SessionCursors>): string {
     const { sessions } = this.components;
-    let joined = emptySession;
-    for (const one of all) joined = joinSessions(joined, typeof one === 'string' ? sessions.read(one) : one);
-    return sessions.issue(joined);
+    let combined = emptySession;
+    for (const one of all)
+      combined = combineSessions(combined, typeof one === 'string' ? sessions.read(one) : one);
+    return sessions.issue(combined);
   }
 
   status(): Promise<ServiceStatus> {

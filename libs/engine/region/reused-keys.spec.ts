@@ -43,7 +43,7 @@ it('a key that is used again after its record was dropped is a new command in ev
   world.links.isolate('us', ['eu']);
   const retried = { ...world.incrementCommand('likes', 'a', 4), mutationId: world.newMutationId('us') };
   for (const region of ['eu', 'us']) await world.run(world.region(region).submit(retried, wait));
-  world.links.rejoin('us', ['eu']);
+  world.links.reconnect('us', ['eu']);
   const all = [7, false];
   expect(await valuesOf(world, 'a')).toEqual([all, all]);
   expect(world.count('rebuilds_total')).toBeGreaterThan(0);
@@ -80,7 +80,7 @@ it.each(['us', 'eu'])(
     expect(await submit('us', 'cart-service')).toMatchObject({ replayed: false });
     expect(await submit(second, 'billing')).toMatchObject({ replayed: false });
     expect(await submit('us', 'cart-service')).toMatchObject({ replayed: true });
-    world.links.rejoin('us', ['eu']);
+    world.links.reconnect('us', ['eu']);
     expect(await valuesOf(world, 'a')).toEqual([
       [2, false],
       [2, false],

@@ -149,7 +149,7 @@ describe('a release in one region', () => {
     await deploy('us', next);
     await write('us', ...operationsOfUs);
     await deploy('us', old);
-    world.links.rejoin('us', regions);
+    world.links.reconnect('us', regions);
     await world.clock.advance(10_000);
     expect(await everywhere()).toEqual({
       value: { title: 'second', state: 'checked', tags: ['red'], stock: 5 },
@@ -279,7 +279,7 @@ it('a process of the release before takes over the shards in which a new field w
   await world.run(world.region('us#2').stop());
   await world.clock.advance(10_000);
   await writeTo(ofNew, 'us', set('title', 'taken over'));
-  world.links.rejoin('us', ['eu', 'ap']);
+  world.links.reconnect('us', ['eu', 'ap']);
   await world.clock.advance(10_000);
   expect(await everywhere(ofNew)).toMatchObject({
     value: { title: 'taken over', tags: ['red'] },
@@ -329,7 +329,7 @@ it('two releases insert different statuses at one place: a release with both end
   await deploy('eu', withStatuses('packed'));
   await write('us', advance('checked'));
   await write('eu', advance('packed'));
-  for (const region of ['us', 'eu']) world.links.rejoin(region, regions);
+  for (const region of ['us', 'eu']) world.links.reconnect(region, regions);
   await world.clock.advance(10_000);
   for (const region of ['us', 'eu'])
     await expect(write(region, advance('sent'))).rejects.toMatchObject({ code: 'disputed_field' });
@@ -394,7 +394,7 @@ describe('a field that two releases declare differently', () => {
     world.links.isolate('eu', regions);
     await deploy('eu', withTags(counter()));
     await write('eu', count);
-    world.links.rejoin('eu', regions);
+    world.links.reconnect('eu', regions);
     await world.clock.advance(10_000);
     for (const region of ['eu', 'ap']) await deploy(region, withTags(longest));
     await world.clock.advance(5_000);
@@ -406,7 +406,7 @@ describe('a field that two releases declare differently', () => {
     for (const region of ['eu', 'ap']) await deploy(region, withTags(counter()));
     world.links.isolate('us', regions);
     await deploy('us', withTags(longest));
-    world.links.rejoin('us', regions);
+    world.links.reconnect('us', regions);
     await world.clock.advance(10_000);
     await deploy('eu', withTags(longest));
     await world.clock.advance(5_000);
@@ -421,7 +421,7 @@ describe('a field that two releases declare differently', () => {
     await deploy('eu', withTags(counter()));
     await write('us', add);
     await write('eu', count, set('title', 'by eu'));
-    for (const one of others) world.links.rejoin(one, regions);
+    for (const one of others) world.links.reconnect(one, regions);
     await world.clock.advance(10_000);
     await expect(write('us', add)).rejects.toMatchObject({ code: 'disputed_field' });
     await deploy(region, releases.get(region === 'eu' ? 'us' : 'eu')!);
@@ -487,7 +487,7 @@ describe('a field whose policy was replaced', () => {
       };
       world.links.isolate('us', regions);
       for (const region of ['us', 'eu']) await world.run(world.region(region).submit(command, wait));
-      world.links.rejoin('us', regions);
+      world.links.reconnect('us', regions);
       await world.clock.advance(10_000);
     };
     await deploy('us', withTags(addWinsSet()));
@@ -562,7 +562,7 @@ it('a value that was valid where it was written is applied everywhere, also when
   const at = world.clock.wallMillis() + 10_000;
   await write('us', { field: 'slots', op: 'at', key: 'dentist', then: { op: 'set', value: at } });
   await world.clock.advance(20_000);
-  world.links.rejoin('us', regions);
+  world.links.reconnect('us', regions);
   await world.clock.advance(20_000);
   expect(await everywhere()).toMatchObject({ value: { slots: { dentist: at } }, quarantined: 0 });
 });

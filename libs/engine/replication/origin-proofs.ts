@@ -44,7 +44,7 @@ export class OriginProofs {
     for (let from = 0; from < hashes.length; from += hashesMax) {
       const covered = hashes.slice(from, from + hashesMax);
       const bytes = hashing.fromHex(covered.join(''));
-      const proof = joinBytes(auth.sign(this.signedBytes(bytes)), bytes);
+      const proof = concatBytes(auth.sign(this.signedBytes(bytes)), bytes);
       for (let count = 0; count < covered.length; count += 1) proofs.push(proof);
     }
     return proofs;
@@ -83,11 +83,11 @@ export class OriginProofs {
   }
 
   private signedBytes(hashes: Uint8Array): Uint8Array {
-    return joinBytes(this.parts.hashing.utf8(purpose), hashes);
+    return concatBytes(this.parts.hashing.utf8(purpose), hashes);
   }
 }
 
-function joinBytes(first: Uint8Array, second: Uint8Array): Uint8Array {
+function concatBytes(first: Uint8Array, second: Uint8Array): Uint8Array {
   const joined = new Uint8Array(first.length + second.length);
   joined.set(first);
   joined.set(second, first.length);

@@ -1,4 +1,4 @@
-import { includes, join, meet, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { includes, union, intersection, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { ConflictIndex } from '@atoll/core/conflicts/conflict-index.js';
@@ -231,5 +231,5 @@ export function withoutStable(
   const [oldest] = tail;
   if (!oldest || !includes(stable, oldest.dot)) return { tail, tailAbove };
   const left = tail.filter(({ dot }) => !includes(stable, dot));
-  return { tail: left, tailAbove: join(tailAbove, meet(stable, state.seen)) };
+  return { tail: left, tailAbove: union(tailAbove, intersection(stable, state.seen)) };
 }

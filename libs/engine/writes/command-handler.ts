@@ -1,9 +1,9 @@
-import { join, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { modeOf } from '@atoll/core/consensus/type-moves.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import { unstableDependencies } from '@atoll/core/sessions/dependencies.js';
-import { joinSessions, withCursors, type SessionCursors } from '@atoll/core/sessions/session-token.js';
+import { combineSessions, withCursors, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { EscrowTransfers } from '../escrow/escrow-transfers.js';
 import type { LeasedWrites } from '../escrow/leased-writes.js';
@@ -187,9 +187,9 @@ export class CommandHandler {
     confirmed: readonly string[],
   ): WriteOutcome {
     const { dot, seen, changed, replayed, hasUnread, dependencies, also, epoch } = decided;
-    const allSeen = also ? also.reduce((joined, part) => join(joined, part.seen), seen) : seen;
+    const allSeen = also ? also.reduce((combined, part) => union(combined, part.seen), seen) : seen;
     const own = withCursors(session, shard, allSeen);
-    const after = dependencies ? joinSessions(own, dependencies) : own;
+    const after = dependencies ? combineSessions(own, dependencies) : own;
     const known = {
       mutationId,
       dot,

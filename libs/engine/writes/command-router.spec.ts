@@ -157,7 +157,7 @@ describe('a strong write', () => {
       const before = us.submit(set('before', { entity: { type: 'payment', id: 'p3' } }), wait);
       await world.clock.advance(1);
       const writing = us.submit(set('next', { entity }), wait);
-      world.links.rejoin('us', ['ap']);
+      world.links.reconnect('us', ['ap']);
       // Fetches the new term start from ap.
       const reading = failureOf(us.read(entity, { ...wait, level: { kind: 'quorum' } }));
       await world.clock.advance(100);

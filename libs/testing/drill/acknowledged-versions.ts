@@ -1,5 +1,5 @@
 import { decodeVersion } from '@atoll/api/etag.js';
-import { covers, emptyVector, join, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { covers, emptyVector, union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 
 interface Versioned {
   readonly type: string;
@@ -18,7 +18,7 @@ export class AcknowledgedVersions {
   add(written: Versioned, atMillis: number): void {
     const key = keyOf(written);
     const entries = this.byEntity.get(key) ?? [];
-    const seen = join(entries.at(-1)?.seen ?? emptyVector, vectorOf(written));
+    const seen = union(entries.at(-1)?.seen ?? emptyVector, vectorOf(written));
     this.byEntity.set(key, [
       ...entries.filter((one) => one.atMillis > atMillis - keptMillis),
       { atMillis, seen },

@@ -29,7 +29,7 @@ export function idsFrom(ranges: readonly IdRange[]): IdRanges {
   }
   const ids = new Map<number, readonly ClockRange[]>();
   for (const [client, clocks] of byClient) {
-    const ofClient = joined(clocks);
+    const ofClient = coalesced(clocks);
     if (ofClient.length > 0) ids.set(client, ofClient);
   }
   return ids;
@@ -48,7 +48,7 @@ function unionOfRanges(a: readonly ClockRange[], b: readonly ClockRange[]): read
   const last = a.at(-1);
   const [added] = b;
   if (last === undefined || added === undefined || b.length > 1 || added[0] < last[0])
-    return joined([...a, ...b]);
+    return coalesced([...a, ...b]);
   if (added[0] > last[1]) return [...a, added];
   return [...a.slice(0, -1), [last[0], Math.max(last[1], added[1])]];
 }
@@ -79,7 +79,7 @@ function cutOut(ranges: readonly ClockRange[], holes: readonly ClockRange[]): re
   return left;
 }
 
-function joined(clocks: readonly ClockRange[]): readonly ClockRange[] {
+function coalesced(clocks: readonly ClockRange[]): readonly ClockRange[] {
   const ranges: ClockRange[] = [];
   for (const [from, to] of clocks.toSorted(([a], [b]) => a - b)) {
     if (from >= to) continue;
