@@ -1,6 +1,6 @@
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
@@ -81,6 +81,12 @@ async function readyLine({
   return JSON.parse(output.out) as never;
 }
 
+/** A minimal Linux has no `ps`, and macOS has no `/proc`. */
+async function commandLineOf(pid: string): Promise<string> {
+  if (process.platform === 'linux') return readFile(`/proc/${pid}/cmdline`, 'utf8');
+  return (await promisify(execFile)('ps', ['-ww', '-o', 'args=', '-p', pid])).stdout;
+}
+
 async function expectRefusal({ output, exited }: Started, message: RegExp): Promise<void> {
   expect(await exited).toBe(1);
   const lastLine = output.err.split('\n').findLast((line) => line !== '' && !line.startsWith('{'));
@@ -124,14 +130,8 @@ describe.concurrent('the program of a region', () => {
   it('gives its heap half of the memory that the setting names', async ({ start }) => {
     const started = start({ ATOLL_MEMORY_MEBIBYTES: '600' });
     await readyLine(started);
-    const { stdout } = await promisify(execFile)('ps', [
-      '-ww',
-      '-o',
-      'args=',
-      '-p',
-      String(started.child.pid),
-    ]);
-    expect(stdout.match(/--max-old-space-size=\d+/g)).toEqual(['--max-old-space-size=300']);
+    const command = await commandLineOf(String(started.child.pid));
+    expect(command.match(/--max-old-space-size=\d+/g)).toEqual(['--max-old-space-size=300']);
   });
 
   it('keeps acknowledged writes when it is killed and restarted', async ({ start }) => {
