@@ -29,11 +29,6 @@ export class EntityConflicts {
     this.#conflicts = summary === undefined ? noConflicts : conflicts;
   }
 
-  /** Whether there are conflicts that a later event may resolve. */
-  get hasAny(): boolean {
-    return this.#summary !== undefined;
-  }
-
   /**
    * Applies the next event, before its own conflicts are added.
    *
