@@ -18,6 +18,7 @@ const commonSituations = [
   'commit of dependent shards',
   'type_moving',
   'escrow_lapsed',
+  'outbox sent again',
   'forged event',
   'malformed message',
   'database destroyed',

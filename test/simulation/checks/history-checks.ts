@@ -1,6 +1,6 @@
 import { checkPlace } from '@atoll/checkers/consistency/linearizability.js';
 import type { PlaceOperation } from '@atoll/checkers/consistency/single-place.js';
-import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
+import { dotKey, formatDot, sameDot } from '@atoll/core/clocks/dot.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
@@ -95,7 +95,11 @@ export class HistoryChecks {
             readonly reserved?: number;
           };
           const { discarded } = (state.fields.get(field) as Escrow).revocations;
-          this.checkCounter(entity, field, free + reserved, new Set([...discarded].map(dotKey)));
+          // Of a retried command, the canonical copy counts.
+          const undone = [...discarded].filter((dot) =>
+            sameDot(state.copies.get(dotKey(dot))?.[0] ?? dot, dot),
+          );
+          this.checkCounter(entity, field, free + reserved, new Set(undone.map(dotKey)));
         }
       }
     }
@@ -105,19 +109,17 @@ export class HistoryChecks {
    * INV-12: sales count as clients saw them. A revocation of escrow may undo only a command that no surviving database has
    * acknowledged. So the bounds of the counter hold for the clients too.
    */
-  private checkCounter(entity: EntityRef, field: string, value: number, revoked: ReadonlySet<string>): void {
-    let [least, most] = [0, 0];
-    for (const sent of this.history.commands) {
+  private checkCounter(entity: EntityRef, field: string, value: number, undone: ReadonlySet<string>): void {
+    const counted = this.history.commands.filter((sent) => {
       const records = this.recordsOf(sent);
-      if (records.length === 0) continue;
-      const amount = amountOf(sent, entity, field);
-      const mayBeUndone = !this.mustCount(sent) && records.some(({ dot }) => revoked.has(dotKey(dot)));
-      least += mayBeUndone ? Math.min(amount, 0) : amount;
-      most += mayBeUndone ? Math.max(amount, 0) : amount;
-    }
+      return (
+        this.mustCount(sent) || (records.length > 0 && !records.some(({ dot }) => undone.has(dotKey(dot))))
+      );
+    });
+    const expected = sum(counted.map((sent) => amountOf(sent, entity, field)));
     check(
-      least <= value && value <= most,
-      `INV-9: ${field} of ${entityKey(entity)} is ${value}, and the commands of clients give ${least} to ${most}`,
+      value === expected,
+      `INV-9: ${field} of ${entityKey(entity)} is ${value}, and the commands of clients give ${expected}`,
     );
   }
 

@@ -22,6 +22,7 @@ import type { Swarm } from './swarm.js';
 const clientTimeoutMillis = 1_500;
 const maxWaitMillis = 800;
 const triesMax = 4;
+const outboxMax = 8;
 
 /** Sends one request to any process of a region, as its API server would. `undefined`: no response. */
 export function request<T>(
@@ -43,6 +44,7 @@ export function request<T>(
 export class Client {
   private region: string;
   private session: string | undefined;
+  private recent: { readonly sent: SentCommand; readonly past: ReadonlySet<string> }[] = [];
   private readonly isCausal: boolean;
   /** By entity: the version of the last response, and the owner if that was a strong read. */
   private readonly known = new Map<
@@ -66,11 +68,20 @@ export class Client {
     for (let step = 0; world.now < untilMillis; step += 1) {
       await world.pause(random.between(5, random.chance(0.75) ? 60 : swarm.spanMillis / 12));
       if (random.chance(this.isCausal ? 0.2 : 0.05)) this.region = random.pick(world.regions);
+      if (swarm.has('outboxes') && !world.anyProcess(this.region)) await this.failOver();
       if (random.chance(0.3)) await this.read(random.pick(swarm.entities));
       else if (swarm.has('groups') && random.chance(0.25))
         await (random.chance(0.7) ? this.transfer() : this.readAccounts());
       else await this.change(random.pick(swarm.entities), `${this.id}.${step}`);
     }
+  }
+
+  /** Like a browser with an outbox: its region is gone, so it sends its last commands to another one, in their order. */
+  private async failOver(): Promise<void> {
+    this.region = this.random.pick(this.world.others(this.region));
+    this.world.tally('outbox sent again');
+    for (const { sent, past } of this.recent.splice(0))
+      await this.attempt(this.region, sent, { acks: undefined, past });
   }
 
   private change(entity: EntityRef, unique: string): Promise<void> {
@@ -128,6 +139,7 @@ export class Client {
     if (this.isCausal) world.observer.oracle.commandSent(mutationId, past);
     this.history.commands.push(sent);
     let region = this.region;
+    this.recent = [...this.recent.slice(1 - outboxMax), { sent, past }];
     for (let tries = 1; tries <= triesMax; tries += 1) {
       const isOver = await this.attempt(region, sent, { acks, past });
       if (isOver && !random.chance(swarm.repeatChance)) return;

@@ -53,7 +53,7 @@ export class Operator {
     const entry = { isDestroyed };
     this.givenUp.set(region, entry);
     const removes = !isDestroyed || random.chance(0.5);
-    const revokes = isDestroyed && random.chance(0.8);
+    const revokes = isDestroyed && random.chance(0.9);
     const successor = random.pick(world.others(region));
     const isBack = world.pause(forMillis).then(() => {
       if (this.givenUp.get(region) === entry) this.givenUp.delete(region);

@@ -11,10 +11,11 @@ const featureShares = {
   causal: 0.5,
   levels: 0.6,
   deletes: 0.5,
+  outboxes: 0.6,
   feeds: 0.4,
   strong: 0.6,
   groups: 0.4,
-  escrow: 0.6,
+  escrow: 0.7,
   leases: 0.4,
   moves: 0.5,
   members: 0.35,
@@ -24,7 +25,7 @@ const featureShares = {
   liar: 0.25,
   restores: 0.35,
   forks: 0.25,
-  destruction: 0.35,
+  destruction: 0.4,
   removals: 0.3,
 } as const;
 
