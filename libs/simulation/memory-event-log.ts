@@ -10,6 +10,8 @@ import { entityKey, type EntityRef, type EventBytes, type StoredEvent } from '@a
 import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import {
+  type BatchRead,
+  type BatchRows,
   undecidedReason,
   type ArrivalPage,
   type ArrivedEvent,
@@ -184,10 +186,7 @@ export class MemoryEventLog implements EventLog {
     return { fenced: this.database.commit(shards, isAllOrNone) };
   }
 
-  async prepare(wanted: {
-    readonly entities: readonly EntityRef[];
-    readonly mutations: readonly string[];
-  }): Promise<{ readonly entities: readonly StateRow[]; readonly mutations: readonly MutationRow[] }> {
+  async prepare(wanted: BatchRead): Promise<BatchRows> {
     const entities = new Map<string, StateRow>();
     for (const ref of wanted.entities) {
       const row = this.database.entities.get(entityKey(ref));
@@ -198,7 +197,10 @@ export class MemoryEventLog implements EventLog {
     const mutations = [...new Set(wanted.mutations)].flatMap((id) => [
       ...(this.database.mutations.get(id)?.values() ?? []),
     ]);
-    return { entities: [...entities.values()], mutations: mutations.sort(compareMutations) };
+    mutations.sort(compareMutations);
+    const bytes = [...entities.values()].reduce((sum, { state }) => sum + Buffer.byteLength(state), 0);
+    if (bytes > (wanted.bytesMax ?? Infinity)) return { entities: [], mutations, isTooLarge: true };
+    return { entities: [...entities.values()], mutations };
   }
 
   async states(

@@ -1,17 +1,24 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
-import type { ListedRow, MutationRow, StateRow } from '@atoll/engine/ports/event-log.js';
+import type {
+  BatchRead,
+  BatchRows,
+  ListedRow,
+  MutationRow,
+  StateRow,
+} from '@atoll/engine/ports/event-log.js';
 import { readDot } from './actors.js';
 import type { Connections } from './connections.js';
 import { writeTextArray } from './protocol/binary-array.js';
-import type { Row, Statement } from './protocol/binary-query.js';
+import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js';
 
 /** Two kinds of rows in one round trip. The columns of the other kind are null. */
 const prepareBatch: Statement = {
   name: 'atoll_prepare',
   text: `
-    select entity.type, entity.id, entity.shard, entity.state, null as mutation_id, null as digest, null as actor,
-           null::int8 as seq, null::int4 as group_index, null::int8 as created_millis,
-           null as caller
+    select entity.type, entity.id, entity.shard,
+           case when sum(octet_length(entity.state)) over () <= $4::int4 then entity.state end,
+           null as mutation_id, null as digest, null as actor, null::int8 as seq, null::int4 as group_index,
+           null::int8 as created_millis, null as caller
     from unnest($1::text[], $2::text[]) as wanted (type, id)
     join atoll.entity on entity.type = wanted.type and entity.id = wanted.id
     union all
@@ -25,24 +32,28 @@ const prepareBatch: Statement = {
 
 /** Index of `mutation_id`, which is null in the row of a state. */
 const mutationIdAt = 4;
+const stateAt = 3;
+const int4Max = 2 ** 31 - 1;
 
-export async function prepare(
-  connections: Connections,
-  wanted: { readonly entities: readonly EntityRef[]; readonly mutations: readonly string[] },
-): Promise<{ readonly entities: readonly StateRow[]; readonly mutations: readonly MutationRow[] }> {
+export async function prepare(connections: Connections, wanted: BatchRead): Promise<BatchRows> {
   const refs = [...new Map(wanted.entities.map((ref) => [`${ref.type}\n${ref.id}`, ref])).values()];
   const texts = [refs.map(({ type }) => type), refs.map(({ id }) => id), [...new Set(wanted.mutations)]];
-  const rows = await connections.runBinary(
-    prepareBatch,
-    texts.map((values) => (to) => writeTextArray(to, values)),
-  );
+  const rows = await connections.runBinary(prepareBatch, [
+    ...texts.map(
+      (values): ParameterWriter =>
+        (to) =>
+          writeTextArray(to, values),
+    ),
+    (to) => to.int32(Math.min(wanted.bytesMax ?? int4Max, int4Max)),
+  ]);
   const entities: StateRow[] = [];
   const mutations: MutationRow[] = [];
   for (const row of rows) {
     if (row[mutationIdAt] === null) entities.push(readState(row));
     else mutations.push(readMutation(row));
   }
-  return { entities, mutations };
+  const isTooLarge = rows.some((row) => row[mutationIdAt] === null && row[stateAt] === null);
+  return isTooLarge ? { entities: [], mutations, isTooLarge } : { entities, mutations };
 }
 
 /** `state` is a binary column: it arrives as text. */
@@ -74,8 +85,6 @@ const readStates: Statement = {
     join atoll.entity on entity.type = wanted.type and entity.id = wanted.id`,
   binaryColumns: [false, true],
 };
-
-const int4Max = 2 ** 31 - 1;
 
 /**
  * States in the order of `entities`: `undefined` for an unknown entity, `null` for a state of more than `bytesMaxEach`

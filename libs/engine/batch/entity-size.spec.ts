@@ -1,5 +1,7 @@
 import { expect, it, vi } from 'vitest';
+import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { FieldOperation } from '../ports/service.js';
 import { EntityCache } from '../shard/entity-cache.js';
 
 it('refuses to let an entity grow beyond its limit, but deletes it', async () => {
@@ -55,4 +57,30 @@ it('keeps no values of conflicts in memory', async () => {
   kept.mockRestore();
   expect(conflicts.length).toBeGreaterThan(0);
   expect(JSON.stringify(conflicts).length / conflicts.length).toBeLessThan(500);
+});
+
+it.each([
+  ['in memory', {}],
+  ['only in the database', { cacheBytesMax: 1 }],
+])('splits a batch of small changes whose entities are large together, and %s', async (_, cache) => {
+  const [count, bytesEach, batchBytesMax] = [48, 10_000, 100_000];
+  const limits = { ...cache, batchBytesMax };
+  const world = await MemoryWorld.started({ regions: ['us'], shards: 2, limits });
+  const changeAll = (operation: FieldOperation) => {
+    const change = (id: number) =>
+      world
+        .region('us')
+        .submit(
+          { entity: { type: 'likes', id: `${id}` }, kind: 'update', operations: [operation] },
+          { maxWaitMillis: 5_000 },
+        );
+    return world.run(Promise.all(Array.from({ length: count }, (_, id) => change(id))));
+  };
+  await changeAll({ field: 'title', op: 'set', value: 'x'.repeat(bytesEach) });
+  const commits = vi.spyOn(MemoryEventLog.prototype, 'commit');
+  await changeAll({ field: 'count', op: 'increment', by: 1 });
+  const sizes = commits.mock.calls.map(([shards]) => shards.flatMap(({ entities }) => entities).length);
+  commits.mockRestore();
+  expect(sizes.reduce((sum, size) => sum + size, 0)).toBe(count);
+  expect(Math.max(...sizes)).toBeLessThanOrEqual(batchBytesMax / bytesEach);
 });

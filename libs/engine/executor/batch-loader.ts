@@ -10,7 +10,7 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
-import { LogUnavailable, type StateRow } from '../ports/event-log.js';
+import { LogUnavailable, type BatchRows, type StateRow } from '../ports/event-log.js';
 import type { BatchContext, Missing } from '../batch/batch-context.js';
 import { BatchData } from '../batch/batch-data.js';
 import type { PreparedConflicts } from '../batch/conflict-changes.js';
@@ -22,8 +22,8 @@ import { eventsAtOnce } from './events-at-once.js';
 import { hasUnreadable } from './readable-history.js';
 import type { ShardWork } from './take-batch.js';
 import { partsOf } from '../shard/prepared-command.js';
-import { eventsOf, type Work } from './work-items.js';
 import { isRevocable } from '../shard/escrow-fields.js';
+import { eventsOf, middleOf, type Work } from './work-items.js';
 import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { memoryOfEvent } from '../runtime/memory-size.js';
@@ -85,6 +85,14 @@ const mutationRecordsMax = 512;
 /** Events per entity and actor that are read before a decision asks for them. */
 const eventsAheadMax = 64;
 
+/** A batch with so few entities is never too large. Splitting it would write the same states again and again. */
+const unsplitEntitiesMax = 8;
+
+/** The states of a batch's entities would take too much memory at once (INV-15). The batch has to be split. */
+export class BatchTooLarge extends Error {
+  override readonly name = 'BatchTooLarge';
+}
+
 /** Reads what a batch needs from the log: one round trip before the decision, and more only for concurrent events. */
 export class BatchLoader {
   constructor(
@@ -92,7 +100,7 @@ export class BatchLoader {
     private readonly parts: BatchLoaderParts,
   ) {}
 
-  /** Loads what the items of a batch need, for each shard. @throws LogUnavailable */
+  /** Loads what the items of a batch need, for each shard. @throws LogUnavailable; BatchTooLarge, only if it can be split */
   async load(work: readonly ShardWork[]): Promise<ReadonlyMap<ShardWork, BatchData>> {
     const data = new Map<ShardWork, BatchData>();
     const wanted: Wanted[] = [];
@@ -113,7 +121,12 @@ export class BatchLoader {
             wanted.push({ data: of, subject: subjectOf(event), isNew: false });
       }
     }
-    await this.loadSubjects(wanted);
+    const hasFewEntities = new Set(wanted.map(({ subject }) => subject.key)).size <= unsplitEntitiesMax;
+    const canSplit = work.length > 1 || work.some(({ items }) => middleOf(items) !== undefined);
+    await this.loadSubjects(
+      wanted,
+      canSplit && !hasFewEntities ? this.context.limits.batchBytesMax : Infinity,
+    );
     return data;
   }
 
@@ -269,8 +282,13 @@ export class BatchLoader {
     return next;
   }
 
-  /** Reads entities that are not in memory, and mutation records, in one round trip. @throws LogUnavailable */
-  private async loadSubjects(wanted: readonly Wanted[]): Promise<void> {
+  /**
+   * Reads entities that are not in memory, and mutation records, in one round trip.
+   *
+   * @param bytesMax of all states, as they are stored
+   * @throws LogUnavailable, BatchTooLarge
+   */
+  private async loadSubjects(wanted: readonly Wanted[], bytesMax = Infinity): Promise<void> {
     const entities = new Map<string, EntityRef>();
     const ids = new Set<string>();
     for (const { data, subject, isNew } of wanted) {
@@ -280,11 +298,14 @@ export class BatchLoader {
       const cached = this.parts.cache.get(key);
       if (cached) data.addEntity(key, cached);
       else entities.set(key, entity);
+      bytesMax -= cached?.textLength ?? 0;
     }
+    if (bytesMax < 0) throw new BatchTooLarge();
     const isInMemory = entities.size === 0 && ids.size === 0;
-    const found = isInMemory
+    const found: BatchRows = isInMemory
       ? { entities: [], mutations: [] }
-      : await this.context.log.prepare({ entities: [...entities.values()], mutations: [...ids] });
+      : await this.context.log.prepare({ entities: [...entities.values()], mutations: [...ids], bytesMax });
+    if (found.isTooLarge) throw new BatchTooLarge();
     const states = new Map(found.entities.map((row) => [entityKey(row.entity), this.decode(row)]));
     const records = Map.groupBy(found.mutations, ({ id }) => id);
     for (const { data, subject } of wanted) {

@@ -9,12 +9,12 @@ import { CommitRefused, CommitUnknown, type EventLog, type ShardCommit } from '.
 import type { PartOutcome } from '../ports/service.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import { applyDependents, isFulfilled, type ReliedOn } from './apply-dependents.js';
-import type { BatchLoader, Checkpoints } from './batch-loader.js';
+import { BatchTooLarge, type BatchLoader, type Checkpoints } from './batch-loader.js';
 import type { CommitHealth } from './commit-health.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
 import type { WorkQueue, Worker } from './work-queue.js';
-import type { CommandWork, Work } from './work-items.js';
+import { middleOf, type CommandWork, type Work } from './work-items.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
 import { ShardDecision } from './shard-decision.js';
@@ -128,6 +128,7 @@ export class Executor {
       this.context.telemetry.observe('commit_millis', this.context.clock.monotonicMillis() - began);
       return [];
     } catch (error) {
+      if (error instanceof BatchTooLarge) return this.runParts(work, middleOf);
       if (isStorageError(error)) this.parts.health.failed(error, began);
       if (error instanceof CommitUnknown && sent) return this.resolveUnknown(sent);
       if (
@@ -328,22 +329,31 @@ export class Executor {
    */
   private async bisect(work: readonly ShardWork[], error: Error): Promise<readonly ShardWork[]> {
     this.context.telemetry.count('batches_split_total');
+    const [first] = work;
+    const item = first?.items[0];
+    if (work.length > 1 || first?.items.length !== 1 || !item)
+      return this.runParts(work, ({ length }) => length >> 1);
+    this.refuse(first.queues, item, error);
+    return [];
+  }
+
+  /** Runs a batch for each shard, or two for the items of a single shard. @param splitAt the length of the first half */
+  private async runParts(
+    work: readonly ShardWork[],
+    splitAt: (items: readonly Work[]) => number | undefined,
+  ): Promise<readonly ShardWork[]> {
     const left: ShardWork[] = [];
-    if (work.length > 1) {
-      for (const one of work) left.push(...(await this.runBatch([one], false)));
-      return left;
-    }
-    for (const { queues, items } of work) {
-      const [item] = items;
-      if (items.length === 1 && item) this.refuse(queues, item, error);
-      else left.push(...(await this.runHalves(queues, items)));
+    for (const one of work) {
+      const middle = work.length === 1 ? splitAt(one.items) : undefined;
+      left.push(
+        ...(await (middle === undefined ? this.runBatch([one], false) : this.runHalves(one, middle))),
+      );
     }
     return left;
   }
 
   /** Keeps the order: an event is dropped if its predecessor is not stored. */
-  private async runHalves(queues: ShardQueues, items: readonly Work[]): Promise<readonly ShardWork[]> {
-    const middle = items.length >> 1;
+  private async runHalves({ queues, items }: ShardWork, middle: number): Promise<readonly ShardWork[]> {
     const [left] = await this.runBatch([{ queues, items: items.slice(0, middle) }], false);
     const second = items.slice(middle);
     return left
@@ -395,7 +405,8 @@ async function deciding<T>(work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (error) {
-    if (error instanceof OperatingError || isStorageError(error)) throw error;
+    if (error instanceof OperatingError || error instanceof BatchTooLarge || isStorageError(error))
+      throw error;
     throw new DecisionFailed('the batch could not be decided', { cause: error });
   }
 }

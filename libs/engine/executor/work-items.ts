@@ -138,6 +138,14 @@ export function lacksProof(work: Work | undefined): boolean {
   return work.rest?.some(({ proof }) => proof) !== true;
 }
 
+/** Where the items can be split in two, near their middle, without splitting a received record; `undefined` if nowhere. */
+export function middleOf(items: readonly Work[]): number | undefined {
+  for (let at = Math.max(1, items.length >> 1); at < items.length; at += 1)
+    if (!lacksProof(items[at - 1])) return at;
+  for (let at = items.length >> 1; at > 0; at -= 1) if (!lacksProof(items[at - 1])) return at;
+  return undefined;
+}
+
 /** First in, first out, without moving what is left at every step. */
 export class Fifo<T> {
   /** Those before `head` are cleared, so that they can be collected. */

@@ -130,6 +130,21 @@ export interface ConflictRow extends TrackedConflict {
   readonly detectedMillis: number;
 }
 
+export interface BatchRead {
+  readonly entities: readonly EntityRef[];
+  /** Mutation ids. */
+  readonly mutations: readonly string[];
+  /** Of the states together. Absent: no limit. */
+  readonly bytesMax?: number;
+}
+
+export interface BatchRows {
+  readonly entities: readonly StateRow[];
+  readonly mutations: readonly MutationRow[];
+  /** The states have more than `bytesMax`, and `entities` is empty. */
+  readonly isTooLarge?: true;
+}
+
 /** Everything that one batch writes to one shard. It commits completely or not at all (INV-1). */
 export interface ShardCommit {
   readonly shard: number;
@@ -348,10 +363,7 @@ export interface EventLog {
    * Reads the entity states and mutation records that a batch needs and memory lacks, in one round trip.
    * Entities that were never written are absent from the result.
    */
-  prepare(wanted: {
-    readonly entities: readonly EntityRef[];
-    readonly mutations: readonly string[];
-  }): Promise<{ readonly entities: readonly StateRow[]; readonly mutations: readonly MutationRow[] }>;
+  prepare(wanted: BatchRead): Promise<BatchRows>;
 
   /**
    * Entity states as canonical JSON, in the order of `entities`, in one round trip. `undefined` for an entity

@@ -59,7 +59,7 @@ const fixedLimits = {
    * exceed it.
    */
   batchItemsMax: 512,
-  /** Bytes of the commands and events in one transaction. */
+  /** Bytes of the commands and events in one transaction, and likewise of the stored states of its entities. */
   batchBytesMax: 4 * mebibyte,
   /**
    * Requests in progress of operators. They are not taken from those of clients, so that an operator can act during an

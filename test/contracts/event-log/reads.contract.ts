@@ -201,6 +201,16 @@ export function readsContract(opened: Opened): void {
     const stateOf = ({ entity, shard, state }: EntityRow): StateRow => ({ entity, shard, state });
     expect([...prepared.entities].sort(byId)).toEqual([gone, row].map(stateOf));
     expect(prepared.mutations).toEqual([record]);
+    const entities = prepared.entities.map(({ entity }) => entity);
+    const bytes = prepared.entities.reduce((sum, { state }) => sum + Buffer.byteLength(state), 0);
+    expect((await log.prepare({ entities, mutations: [], bytesMax: bytes })).entities).toHaveLength(
+      entities.length,
+    );
+    expect(await log.prepare({ entities, mutations: [], bytesMax: bytes - 1 })).toEqual({
+      entities: [],
+      mutations: [],
+      isTooLarge: true,
+    });
     expect(await log.prepare({ entities: [], mutations: [] })).toEqual({ entities: [], mutations: [] });
   });
 
