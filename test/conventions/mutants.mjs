@@ -644,6 +644,15 @@ export const mutants = [
     test: 'takes nothing from the returned region',
   },
   {
+    rule: '§9',
+    name: 'a region fetches from a database that was replaced',
+    file: 'libs/engine/anti-entropy/anti-entropy.ts',
+    find: 'isEndUnknown && source === regionOf(actor)',
+    replace: 'isEndUnknown && false',
+    spec: 'libs/engine/lifecycle/joining.spec.ts',
+    test: 'fetch nothing more from its earlier database',
+  },
+  {
     rule: '§10',
     name: 'a process uses its clock although all others differ from it',
     file: 'libs/engine/batch/create-events.ts',

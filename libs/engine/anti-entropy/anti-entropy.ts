@@ -354,14 +354,18 @@ export class AntiEntropy {
   }
 
   /**
-   * Forgets what a removed region had reported. Another region may have completed the removal with what this one stored then, so
-   * this one must not get more from the removed region (PROTOCOL §9). A database that joins may have an outdated removal.
+   * Forgets the report of a region if a removed or replaced database may respond for it. Another region may have ended the stream
+   * with what this one stored before, so this one must not get more (PROTOCOL §9). A database that joins may have an outdated
+   * removal, and has to fetch from other new databases.
    */
-  private dropIfRemoved(range: MissingRange, source: string): boolean {
-    const actors = this.parts.workQueue.stateOf(range.shard)?.actors;
-    const isRemoved = actors !== undefined && actors.isJoined && actors.removed.has(source);
-    if (isRemoved) range.sources.delete(source);
-    return isRemoved;
+  private dropIfEnding(range: MissingRange, source: string): boolean {
+    const { shard, actor } = range;
+    const actors = this.parts.workQueue.stateOf(shard)?.actors;
+    if (!actors?.isJoined) return false;
+    const isEndUnknown = isReplaced(actors, actor) && !actors.lastSeqs.has(actor);
+    const isEnding = actors.removed.has(source) || (isEndUnknown && source === regionOf(actor));
+    if (isEnding) range.sources.delete(source);
+    return isEnding;
   }
 
   /** Fetches events from the first region that has any. Returns their number. */
@@ -370,7 +374,7 @@ export class AntiEntropy {
     const { missing, receiver } = this.parts;
     for (const [region, upTo] of [...range.sources]) {
       if (upTo < from) continue;
-      if (this.dropIfRemoved(range, region)) continue;
+      if (this.dropIfEnding(range, region)) continue;
       const { fetchEventsMax, fetchBytesMax: bytesMax } = limits;
       // Only the last event of a record has a proof, so the limit is not below the length of one. Of an earlier database, only
       // the reported events count: they end with a proof.
@@ -380,7 +384,7 @@ export class AntiEntropy {
       const request = { shard: range.shard, actor: range.actor, from, limit, bytesMax };
       try {
         const fetched = await peers.fetch(region, request);
-        if (this.dropIfRemoved(range, region)) continue;
+        if (this.dropIfEnding(range, region)) continue;
         const { length } = fetched.events;
         if (length > 0) {
           telemetry.count('events_fetched_total', { from: region }, length);

@@ -6,6 +6,7 @@ import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-ste
 import { strongType } from '@atoll/simulation/strong-type.js';
 import type { OperatingError } from '@atoll/core/errors.js';
 import { LogUnavailable } from '../ports/event-log.js';
+import { PeerUnavailable } from '../ports/peers.js';
 import type { WriteOutcome } from '../ports/service.js';
 import { decodeResponse, encodeRequest } from '../protocol/messages.js';
 
@@ -55,6 +56,38 @@ describe('a region that returns to a snapshot', () => {
       expect(await likesIn(world, 'us')).toBe(9 + next);
     }
     expect(world.count('forks_total')).toBe(0);
+  });
+
+  it('makes the others fetch nothing more from its earlier database, if that still responds', async () => {
+    const world = await started({ shards: 1 });
+    await like(world, 'eu');
+    await world.converged();
+    const snapshot = snapshotOf(world, 'eu');
+    // The others learn of the second write by heartbeats, and cannot fetch it.
+    const earlier = world.region('eu').handlers;
+    let isReachable = false;
+    for (const peers of ['us', 'ap'].flatMap((other) => world.network.of(other))) {
+      const fetch = peers.fetch.bind(peers);
+      peers.fetch = async (region, range) => {
+        if (region !== 'eu' || range.actor !== 'eu~1') return fetch(region, range);
+        if (!isReachable) throw new PeerUnavailable(region);
+        return earlier.fetch(range);
+      };
+    }
+    for (const region of regions) world.loseRecordsTo(region, true);
+    await like(world, 'eu');
+    await world.clock.advance(1_000);
+
+    await returnTo(world, snapshot);
+    const shard = world.databases.get('eu')!.shard(0);
+    await world.clock.until(() => shard.actors.lastSeqs.has('eu~1'), 'eu has ended its earlier stream');
+    for (const other of ['us', 'ap']) world.links.cut('eu', other);
+    isReachable = true;
+    await world.clock.advance(2_000);
+    world.links.healAll();
+    await joined(world, 'eu');
+    await world.clock.advance(2_000);
+    for (const region of regions) expect(await likesIn(world, region)).toBe(1);
   });
 
   it('does not vote before it has what it had confirmed, so no strong write is lost', async () => {
