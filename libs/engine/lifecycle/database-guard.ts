@@ -354,13 +354,16 @@ export class DatabaseGuard {
    * @returns false also if the region names such an event and cannot prove it. That stops nothing, and is no evidence
    */
   private async hasNoLaterEvent(region: string, { streams }: DatabaseResponse): Promise<boolean> {
-    const { identity, log, lostCommits } = this.parts;
+    const { clock, identity, log, lostCommits } = this.parts;
     const cursors = await log.cursors();
     // Each comparison is a request, and the region waits for all of them: one per shard, whatever the response lists.
     const own = streams.filter(({ shard, actor }) => actor === identity.actor && shard < identity.shards);
+    const untilMillis = clock.monotonicMillis() + requestMillisMax;
     let isProven = true;
     for (const { shard, actor, seq } of new Map(own.map((stream) => [stream.shard, stream])).values()) {
       if (seq <= (cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0)) continue;
+      // A faulty region can delay each comparison until its timeout.
+      if (clock.monotonicMillis() > untilMillis) return false;
       const isSame = await unlessSilent(() => lostCommits.isSameEvent(region, shard, { actor, seq }));
       isProven &&= isSame === true;
       if (isSame !== false) continue;

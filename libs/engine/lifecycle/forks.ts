@@ -2,6 +2,7 @@ import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { compareEpochs, formatEpoch, isAbove, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import { readTermStart, shardEntity } from '@atoll/core/consensus/records.js';
 import { decidedTermStarts, type TermStart } from '@atoll/core/consensus/strong-log.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
@@ -13,6 +14,7 @@ import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { streamKey } from '../runtime/stream-key.js';
+import { withTimeout } from '../runtime/with-timeout.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { askAboutDatabases, type DatabaseResponses } from './ask-about-databases.js';
 import type { LostCommits } from './lost-commits.js';
@@ -28,6 +30,8 @@ export interface ForksParts {
 type TimedTermStart = TermStart & { readonly wallMillis: number };
 
 const requestMillisMax = 1_000;
+/** How long a caller waits for a search. A region that is slow, or has just been cut off, must not make this one look silent. */
+const waitMillisMax = 500;
 /** How many of the latest epochs of a shard are checked. Each costs a query after each takeover. */
 const epochsMax = 32;
 /** Events of a former leader that are read at once. */
@@ -44,7 +48,9 @@ const laterPagesMax = 64;
 export class Forks {
   /** By term start, as `actor:seq`: the applied event that the decided log excludes, or `null` for none. It never changes. */
   private readonly excluded = new WeakMap<ShardState, Map<string, Dot | null>>();
-  private reported = new Set<string>();
+  /** By dot: the result of the last search that has ended. */
+  private found: ReadonlyMap<string, Fork> = new Map();
+  private searching: Promise<void> | undefined;
 
   constructor(
     private readonly context: RegionContext,
@@ -52,14 +58,36 @@ export class Forks {
   ) {}
 
   /** Asks the regions that send heartbeats, and checks. What cannot be read at the moment is left out. */
-  async find(): Promise<readonly Fork[]> {
-    const { peerTracker, requests } = this.parts;
-    const regions = this.context.peers.regions.filter((region) => peerTracker.isAlive(region));
-    return this.check(await askAboutDatabases(requests, regions, requestMillisMax));
+  find(): Promise<readonly Fork[]> {
+    return this.inTime(async () => this.search(await this.askOthers()));
   }
 
   /** Compares this database with the responses of other regions, and the strong logs of this process with what it has applied. */
-  async check(responses: DatabaseResponses): Promise<readonly Fork[]> {
+  check(responses: DatabaseResponses): Promise<readonly Fork[]> {
+    return this.inTime(() => this.search(responses));
+  }
+
+  /** Runs one search at a time. A slow one continues, and the caller gets the result of the one before. */
+  private async inTime(search: () => Promise<void>): Promise<readonly Fork[]> {
+    const { clock } = this.context;
+    this.searching ??= search().finally(() => (this.searching = undefined));
+    const deadlineMillis = clock.monotonicMillis() + waitMillisMax;
+    const late = (): OperatingError => new OperatingError('deadline_exceeded', 'the search continues');
+    try {
+      await withTimeout(clock, this.searching, { deadlineMillis, late });
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+    }
+    return [...this.found.values()];
+  }
+
+  private askOthers(): Promise<DatabaseResponses> {
+    const { peerTracker, requests } = this.parts;
+    const regions = this.context.peers.regions.filter((region) => peerTracker.isAlive(region));
+    return askAboutDatabases(requests, regions, requestMillisMax);
+  }
+
+  private async search(responses: DatabaseResponses): Promise<void> {
     const { workQueue } = this.parts;
     const forks: Fork[] = [];
     for (const [region, response] of responses)
@@ -69,18 +97,17 @@ export class Forks {
       if (state) forks.push(...(await unlessTransient(this.checkStrongLog(state))));
     }
     this.report(forks);
-    return forks;
   }
 
   private report(forks: readonly Fork[]): void {
     const { telemetry } = this.context;
     const named = new Map(forks.map((fork) => [formatDot(fork.dot, fork.shard), fork]));
     for (const [dot, { kind, dot: event }] of named) {
-      if (this.reported.has(dot)) continue;
+      if (this.found.has(dot)) continue;
       telemetry.count('forks_total', { actor: event.actor });
       telemetry.log('error', 'the regions have forked: see atoll status', { kind, dot });
     }
-    this.reported = new Set(named.keys());
+    this.found = named;
   }
 
   /**

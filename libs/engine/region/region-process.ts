@@ -72,7 +72,6 @@ export class RegionProcess implements RegionService {
   private stopping: Promise<void> | undefined;
   /** Health checks need no token, so any number of them may cause only one query at a time. */
   private readonly ownersQuery = new SingleFlight(() => this.ports.log.owners());
-  private readonly forksQuery = new SingleFlight(() => this.components.forks.find());
 
   constructor(
     private readonly ports: RegionPorts,
@@ -172,7 +171,7 @@ export class RegionProcess implements RegionService {
   };
 
   forks(): Promise<readonly Fork[]> {
-    return this.forksQuery.run();
+    return this.components.forks.find();
   }
 
   standing(): RegionStanding {
