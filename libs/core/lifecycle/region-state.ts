@@ -291,8 +291,9 @@ function describeCheck(region: string, state: RegionState): string {
       : 'does not respond';
   const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent or have stopped: ${check.silent.join(', ')}. It continues when they respond.`;
   const join = `atoll region join ${region}`;
-  if (check.isFirst) return `${waits} If they are lost for good, run: ${join}`;
-  return `${waits} If the database was restored, or may have been, run: ${join} --apply. If you are certain that it was not, run: ${join} --not-restored --apply`;
+  const remove = 'remove them (atoll region remove)';
+  if (check.isFirst) return `${waits} If they are lost for good, ${remove}, and run: ${join}`;
+  return `${waits} If the database was restored, or may have been, start them or ${remove}, and run: ${join} --apply. If you are certain that it was not, run: ${join} --not-restored --apply`;
 }
 
 /** What each step waits for. The awaited regions follow after a colon. */
