@@ -6,8 +6,11 @@ import { limits, type KafkaSettings } from './settings.js';
 /** Kafka then uses the default of the cluster. */
 const defaultReplicationFactor = -1;
 
-/** Holds heartbeats for external consumers. */
+/** Holds heartbeats for external consumers, and for the check after a start of Postgres. */
 export const controlTopic = 'atoll.control';
+
+/** A few days of heartbeats. Kafka deletes a segment only if this much remains. */
+const controlTopicBytes = 1024 ** 3;
 
 const eventTopicPrefix = topicOf('');
 
@@ -20,8 +23,11 @@ export function eventTopicShape(settings: KafkaSettings, origin: string): TopicS
   return topicShape(settings, topicOf(origin), settings.shards);
 }
 
+/** Limited by size, not by time: a region that was stopped for weeks needs its last heartbeat as evidence (PROTOCOL §9). */
 export function controlTopicShape(settings: KafkaSettings): TopicShape {
-  return topicShape(settings, controlTopic, 1);
+  const shape = topicShape(settings, controlTopic, 1);
+  const retention = { 'retention.ms': '-1', 'retention.bytes': String(controlTopicBytes) };
+  return { ...shape, config: { ...shape.config, ...retention } };
 }
 
 function topicShape(settings: KafkaSettings, name: string, partitions: number): TopicShape {
