@@ -5,7 +5,7 @@ import type { Level } from '@atoll/core/sessions/level.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
 import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
-import type { SimWorld } from '../world/sim-world.js';
+import type { ObservedWorld } from './observed-world.js';
 import { check } from './commit-checks.js';
 
 /** What the observer knows of databases that were replaced. */
@@ -29,7 +29,7 @@ export class GuaranteeChecks {
   private readonly created = new Map<string, CreatedEvent[]>();
 
   constructor(
-    private readonly world: SimWorld,
+    private readonly world: ObservedWorld,
     private readonly losses: Losses,
   ) {}
 

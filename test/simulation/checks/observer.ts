@@ -12,7 +12,7 @@ import type { Ack } from '@atoll/engine/ports/peers.js';
 import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
 import { isAwaited } from '@atoll/engine/shard/unapplied-seqs.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import type { SimWorld } from '../world/sim-world.js';
+import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle } from './causal-oracle.js';
 import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
 import { checkGroups } from './group-checks.js';
@@ -49,7 +49,7 @@ export class Observer {
     { readonly actor: string; readonly wasShown: boolean }
   >();
 
-  constructor(private readonly world: SimWorld) {
+  constructor(private readonly world: ObservedWorld) {
     const storedIn = this.storedIn.bind(this);
     const isLost = this.isLost.bind(this);
     this.strong = new StrongChecks(world.regions, { storedIn, isLost });

@@ -8,11 +8,8 @@ import type { Heartbeat, ProvenEvents } from '@atoll/engine/ports/peers.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { ObservedWorld } from '../checks/observed-world.js';
 import { malformed } from './malformed.js';
-import type { SimWorld } from './sim-world.js';
-
-/** Interval at which it writes an invented event. */
-const forgedRecordMillis = 100;
 
 /** Far more events than any region creates. */
 const impossibleSeq = 2 ** 50;
@@ -29,22 +26,13 @@ export class LyingRegion {
 
   private readonly others: readonly string[];
 
-  private constructor(
-    private readonly world: SimWorld,
+  constructor(
+    private readonly world: ObservedWorld,
     readonly region: string,
     private readonly random: SeededRandom,
   ) {
-    this.others = world.others(region);
+    this.others = world.regions.filter((other) => other !== region);
     this.proofs = new OriginProofs({ region, auth: testAuth(region), hashing: testHashing });
-  }
-
-  /** Lets a random region lie until a time. */
-  static async lie(world: SimWorld, random: SeededRandom, untilMillis: number): Promise<void> {
-    const liar = (world.liar = new LyingRegion(world, random.pick(world.regions), random));
-    world.note(`${liar.region} lies`);
-    for (; world.now < untilMillis; await world.pause(forgedRecordMillis))
-      liar.writeRecord(random.between(0, world.shards - 1));
-    world.liar = undefined;
   }
 
   /**
@@ -89,7 +77,7 @@ export class LyingRegion {
   }
 
   /** Writes an invented event after the last one that a region has published in a shard, to another region's cluster. */
-  private writeRecord(shard: number): void {
+  writeRecord(shard: number): void {
     const { clusters } = this.world;
     const victim = this.random.pick(this.others);
     const cluster = clusters.cluster(this.random.pick(this.others.filter((other) => other !== victim)));

@@ -30,6 +30,8 @@ const clients = 9;
 const troubleMillisMax = 120_000;
 /** Time for each condition after the last fault. It includes the operator's work. */
 const recoveryMillisMax = 90_000;
+/** Interval at which a lying region writes an invented event. */
+const forgedRecordMillis = 100;
 const pollMillis = 200;
 
 /**
@@ -112,8 +114,17 @@ async function causeTrouble({ world, swarm, operator, history, random }: Run): P
     operator.doPlannedWork(),
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
     causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
-    swarm.has('liar') && LyingRegion.lie(world, random.branch('liar'), untilMillis),
+    swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
   ]);
+}
+
+/** Lets a random region lie until a time. */
+async function lie(world: SimWorld, random: SeededRandom, untilMillis: number): Promise<void> {
+  const liar = (world.liar = new LyingRegion(world, random.pick(world.regions), random));
+  world.note(`${liar.region} lies`);
+  for (; world.now < untilMillis; await world.pause(forgedRecordMillis))
+    liar.writeRecord(random.between(0, world.shards - 1));
+  world.liar = undefined;
 }
 
 /** Waits until `whyNot` finds nothing. @throws BrokenInvariant with its last result */

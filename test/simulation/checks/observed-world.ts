@@ -1,0 +1,19 @@
+import type { ManualClock } from '@atoll/simulation/manual-clock.js';
+import type { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
+import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { Shape } from '../world/swarm.js';
+
+/** What checks see of a simulation, and where they report. */
+export interface ObservedWorld {
+  readonly shape: Shape;
+  readonly regions: readonly string[];
+  readonly clock: ManualClock;
+  readonly clusters: MemoryClusters;
+  readonly databases: readonly MemoryDatabase[];
+  database(region: string): { readonly memory: MemoryDatabase };
+  /** Adds a line to the trace. */
+  note(line: string): void;
+  /** Counts a situation. */
+  readonly tally: (situation: string) => void;
+  readonly fail: (error: unknown) => void;
+}
