@@ -28,7 +28,6 @@ import {
   type FieldRef,
   type Fence,
   type ListedRow,
-  type MutationRow,
   type ProcessRow,
   type RegionCursorRow,
   type RegionIdentity,

@@ -475,7 +475,7 @@ describe('while a configured region was never started', () => {
   }
 
   it('notices a restored volume', async () => {
-    const { guard, lifecycle, clock, world } = await served();
+    const { lifecycle, clock, world } = await served();
     world.answers['us'] = remembers(101);
     world.state = { ...world.state, ...restartedServer, serverStart: 'later' };
     lifecycle.note({ kind: 'server-started', ownsAllShards: false });
@@ -484,7 +484,7 @@ describe('while a configured region was never started', () => {
   });
 
   it('notices that its database was replaced', async () => {
-    const { guard, lifecycle, clock, world } = await served();
+    const { lifecycle, clock, world } = await served();
     const later = { actor: 'eu~later', replaces: [identity.actor] };
     world.answers['us'] = { succession: signSuccession(later, signing()) };
     await clock.advance(6_000);

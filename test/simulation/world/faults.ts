@@ -105,6 +105,6 @@ export async function causeFaults(world: SimWorld, random: SeededRandom, spanMil
     world.note(`over in ${region}: ${kind}`);
   };
   await Promise.all(
-    Array.from({ length: random.between(6, 12) }, (_, at) => cause(random.branch(`fault ${at}`))),
+    Array.from({ length: random.between(2, 12) }, (_, at) => cause(random.branch(`fault ${at}`))),
   );
 }

@@ -53,7 +53,6 @@ export class Operator {
     const entry = { isDestroyed };
     this.givenUp.set(region, entry);
     const removes = !isDestroyed || random.chance(0.5);
-    const revokes = isDestroyed && random.chance(0.9);
     const successor = random.pick(world.others(region));
     const isBack = world.pause(forMillis).then(() => {
       if (this.givenUp.get(region) === entry) this.givenUp.delete(region);
@@ -64,7 +63,7 @@ export class Operator {
       await world.pause(random.between(100, 700))
     ) {
       if (removes) void this.remove(region, random.pick(world.others(region)));
-      if (revokes && random.chance(0.5))
+      if (isDestroyed && random.chance(0.5))
         void this.run(successor, `escrow revoke --from ${region}`, ({ process }) =>
           process.revokeEscrow(region, true),
         );

@@ -3,7 +3,7 @@ import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { accounts, mergedTypes } from './entity-types.js';
 
 /**
- * What clients, operators and disasters can do in a run, each with the share of runs that have it. To add a feature to the
+ * What clients and operators can do in a run, each with the share of runs that have it. To add a feature to the
  * simulation, name it here, and ask `swarm.has` where it acts.
  */
 const featureShares = {
@@ -23,14 +23,13 @@ const featureShares = {
   deploys: 0.5,
   disputes: 0.35,
   liar: 0.25,
-  restores: 0.35,
-  forks: 0.25,
-  destruction: 0.4,
-  removals: 0.3,
 } as const;
 
-export type Feature = keyof typeof featureShares;
-export const features = Object.keys(featureShares) as readonly Feature[];
+/** Few of these share a run: with two regions down, most steps of an operator are refused. */
+const disasterWeights = { restores: 3, forks: 2, destruction: 4, removals: 2 } as const;
+
+export type Feature = keyof typeof featureShares | keyof typeof disasterWeights;
+export const features = Object.keys({ ...featureShares, ...disasterWeights }) as readonly Feature[];
 
 /** The regions and processes of a run. */
 export interface Shape {
@@ -60,10 +59,12 @@ export interface Swarm extends Shape {
 }
 
 const allRegions = ['eu', 'us', 'ap', 'sa', 'af'];
-const disasters: readonly Feature[] = ['restores', 'forks', 'destruction', 'removals'];
 
 export function drawSwarm(random: SeededRandom): Swarm {
-  const drawn = features.filter((feature) => random.chance(featureShares[feature]));
+  const lots = Object.entries(disasterWeights).flatMap(([name, weight]) => Array<string>(weight).fill(name));
+  const disasters = Array.from({ length: random.pick([0, 1, 1, 1, 2, 2, 3]) }, () => random.pick(lots));
+  const others = Object.entries(featureShares).flatMap(([name, share]) => (random.chance(share) ? name : []));
+  const drawn = features.filter((feature) => others.includes(feature) || disasters.includes(feature));
   const has = (feature: Feature): boolean => drawn.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
   const types = [
@@ -78,7 +79,8 @@ export function drawSwarm(random: SeededRandom): Swarm {
     ),
     ...(has('strong') || has('groups') ? accounts : []),
   ];
-  const busyType = has('escrow') && random.chance(0.5) ? 'stock' : random.pick(entities).type;
+  const busyType =
+    has('escrow') && random.chance(has('destruction') ? 0.8 : 0.3) ? 'stock' : random.pick(entities).type;
   const busy = entities.filter(({ type }) => type === busyType);
   return {
     regions,
@@ -91,6 +93,6 @@ export function drawSwarm(random: SeededRandom): Swarm {
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],
     repeatChance: random.pick([0.05, 0.2, 0.5]),
-    spanMillis: disasters.some(has) ? 12_000 : random.between(4_000, 8_000),
+    spanMillis: disasters.length > 0 ? 12_000 : random.between(4_000, 8_000),
   };
 }
