@@ -13,7 +13,11 @@
  *                 ▼
  *     `atoll region join` gives the database a new actor, and the process starts again
  *
- * A database that was restored looks like one that was only restarted. So each start of Postgres begins a check. A database counts
+ * A database that lacks commits would use the numbers of its lost events again, and would forget its votes. An actor is the name
+ * under which a database numbers its events, so the region needs a new one. A restored dump or a promoted standby is found by the
+ * identity of its server.
+ *
+ * A restored snapshot looks like a database that was only restarted. So each start of Postgres begins a check. A database counts
  * the renewals of its leases, and three witnesses remember the count: a process that kept running, the heartbeats in the region's
  * Kafka, and the other regions. A higher count than the database has stops the region. It continues only on evidence (`evidenceOf`).
  * Time is no evidence: without any, the region waits.
@@ -104,7 +108,8 @@ export type Evidence = 'confirmed' | 'all-regions' | 'process' | 'kafka';
 export const initialRegionState: RegionState = { name: 'checking', isRunning: false };
 
 /** The loss of a database that has counted fewer renewals than a witness remembers. */
-export const laterStateKnown = 'a later state of its database is known, so that was restored, or is a copy';
+export const laterStateKnown =
+  'a later state of its database is known, so the database was restored or is a copy';
 
 /** A region that has evidence still gives silent witnesses this time to contradict it. */
 const restartGraceMillis = 2_000;

@@ -8,7 +8,6 @@ import { PeerUnavailable } from '../ports/peers.js';
 import type { Hashing, Random, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
 import type { JoinReport, JoinStatement } from '../ports/service.js';
-import { topicOf } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { namedActors } from '../protocol/succession.js';
@@ -292,21 +291,18 @@ function needsOperator(state: RegionState): boolean {
   return state.name === 'stopped' || (check !== undefined && (!check.isFirst || check.isTopicRead));
 }
 
-const startEmpty =
-  'start the region with an empty database, and run the command again. Keep this one: its view atoll.event_view has the events that only it has';
-
-/** The topics have the other events too. An empty database would take them from there, and fork again. */
+/** An empty database is not enough: it would take the other events from the topics, and fork again. */
 function forked(region: string, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `this database has other events of ${actor} than region '${region}' under the same numbers, because a database was used after a restore. Follow the runbook atoll-fork: stop the region, delete the topic ${topicOf(regionOf(actor))} in every Kafka cluster, ${startEmpty}`,
+    `this database has other events of ${actor} than region '${region}' under the same numbers, because a database was used after a restore. Keep this database, and follow the runbook atoll-fork from step 1. The region that has forked is ${regionOf(actor)}`,
   );
 }
 
 function twoBranches([one, other]: readonly [string, string], actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `regions '${one}' and '${other}' have different events of ${actor} under the same numbers, and only one of them can keep its database. Follow the runbook atoll-fork: delete the topic ${topicOf(regionOf(actor))} in every Kafka cluster, start the other region with an empty database, and run the command for both`,
+    `regions '${one}' and '${other}' have different events of ${actor} under the same numbers, and only one of them can keep its database. Follow the runbook atoll-fork. The region that has forked is ${regionOf(actor)}`,
   );
 }
 
@@ -314,6 +310,6 @@ function twoBranches([one, other]: readonly [string, string], actor: Actor): Ope
 function ended(count: number, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `this database has ${count} events of ${actor} that no other region had when they continued without it. If they serve: ${startEmpty}`,
+    `this database has ${count} events of ${actor} that no other region had when they continued without it. If they serve: start the region with an empty database, and run the command again. Keep this one: its view atoll.event_view has the events that only it has`,
   );
 }

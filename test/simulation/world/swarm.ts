@@ -4,23 +4,26 @@ import { accounts, mergedTypes } from './entity-types.js';
 
 /**
  * What clients and operators can do in a run, each with the share of runs that have it. To add a feature to the
- * simulation, name it here, and ask `swarm.has` where it acts.
+ * simulation, name it here, and follow the steps in CONTRIBUTING.md.
  */
 const featureShares = {
   sessions: 0.7,
   causal: 0.5,
   levels: 0.6,
   deletes: 0.5,
+  // A client sends its recent commands again in another region.
   outboxes: 0.6,
   feeds: 0.4,
   strong: 0.6,
   groups: 0.4,
   escrow: 0.7,
+  // Bounded counters whose escrow expires.
   leases: 0.4,
   moves: 0.5,
   members: 0.35,
   handovers: 0.5,
   deploys: 0.5,
+  // Two releases give one field different policies.
   disputes: 0.35,
   liar: 0.25,
 } as const;
