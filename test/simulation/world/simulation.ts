@@ -202,10 +202,11 @@ async function checkEnd({ world, swarm, history }: Run): Promise<void> {
   if (observer.isForked || observer.hasLostDecisions) return;
   checks.checkStrongReads();
   if (!swarm.has('moves')) checks.checkLinearizable();
-  if (!swarm.has('feeds')) return;
-  checks.checkAnnounced();
-  await eventually(world, () => {
-    const missing = checks.unannounced();
-    return missing && `the feed has not announced ${missing}`;
-  });
+  if (swarm.has('feeds')) {
+    checks.checkAnnounced();
+    await eventually(world, () => {
+      const missing = checks.unannounced();
+      return missing && `the feed has not announced ${missing}`;
+    });
+  }
 }

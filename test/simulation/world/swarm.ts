@@ -66,7 +66,10 @@ const allRegions = ['eu', 'us', 'ap', 'sa', 'af'];
 export function drawSwarm(random: SeededRandom): Swarm {
   const lots = Object.entries(disasterWeights).flatMap(([name, weight]) => Array<string>(weight).fill(name));
   const disasters = Array.from({ length: random.pick([0, 1, 1, 1, 2, 2, 3]) }, () => random.pick(lots));
-  const others = Object.entries(featureShares).flatMap(([name, share]) => (random.chance(share) ? name : []));
+  // Each from a generator of its own, so that a new feature does not change which others a seed has.
+  const others = Object.entries(featureShares).flatMap(([name, share]) =>
+    random.branch(name).chance(share) ? name : [],
+  );
   const drawn = features.filter((feature) => others.includes(feature) || disasters.includes(feature));
   const has = (feature: Feature): boolean => drawn.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
