@@ -139,6 +139,21 @@ describe('the merge policies of a region', () => {
     expect([...own.ofUsers.get('likes')!.fields.keys()]).toEqual(['count', 'title', 'tags']);
   });
 
+  it('are not those of a process with another release that responded last, once the heartbeats match', async () => {
+    const type = likes.get('likes')!;
+    const fields = new Map([...type.fields].map(([name, field]) => [name, { ...field, revision: 1 }]));
+    const revised = new Map([['likes', { ...type, fields }]]);
+    const { known, hear, responding } = await agreement({ eu: revised, ap: revised });
+    responding.set('eu', await knownTypes(otherwise));
+    await hear('eu');
+    await hear('eu');
+    expect(known.incompatibleWith('eu')).toEqual(['likes.count', 'likes.title']);
+    // This region takes the revision, so it needs no description of eu any more.
+    await hear('ap');
+    await hear('eu');
+    expect(known.incompatibleWith('eu')).toEqual([]);
+  });
+
   it('are those of the process whose heartbeat came last, while a region runs two releases', async () => {
     const { known, hear, own, others } = await agreement();
     const disputes = (): unknown => own.ofUsers.get('likes')!.fields.get('count')!.disputedWith;

@@ -173,6 +173,8 @@ export class PolicyAgreement {
     const { region, typeHashes } = heartbeat;
     if (this.asked.has(region)) return;
     this.asked.add(region);
+    // A process with another release may respond. What it declares is stored too, and a later heartbeat has to replace that.
+    if (wanted.length > 0) this.learned.delete(region);
     try {
       for (let count = 0; count < wanted.length;) {
         const request = { kind: 'types', names: wanted.slice(count) } as const;
@@ -184,8 +186,7 @@ export class PolicyAgreement {
         count += types.length;
       }
       await this.learn(region, this.changedTypes(heartbeat));
-      this.learned.set(region, typeHashes);
-      this.compare(heartbeat);
+      if (this.compare(heartbeat).length === 0) this.learned.set(region, typeHashes);
     } catch (error) {
       if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError) && !isStorageError(error))
         throw error;
