@@ -209,12 +209,14 @@ export class HistoryChecks {
 
   /** The first acknowledgement of an event that has survived. Infinity without one. */
   private acknowledgedMillis({ acknowledgements }: SentCommand): number {
-    const { lost, lostDatabases } = this.observer;
+    const { lost, lostDatabases, isForked, replaced } = this.observer;
     const hasSurvived = ({ outcome: { dot, shard, epoch } }: (typeof acknowledgements)[number]): boolean => {
+      const name = formatDot(dot, shard);
+      if (!this.database.shard(shard).discarded.has(dotKey(dot))) return !lost.has(name);
       // PROTOCOL §9: an event that had seen a lost event of its entity is discarded. That takes the loss of two databases.
-      const hasLostCause =
-        lostDatabases > 1 && epoch === undefined && this.database.shard(shard).discarded.has(dotKey(dot));
-      return !lost.has(formatDot(dot, shard)) && !hasLostCause;
+      if (epoch === undefined) return !lost.has(name) && lostDatabases < 2;
+      // After a fork, a majority that has forgotten a strong write discards it. It must then be in the list of lost writes.
+      return !lost.has(name) && !(isForked && replaced.has(name));
     };
     return acknowledgements.find(hasSurvived)?.atMillis ?? Infinity;
   }

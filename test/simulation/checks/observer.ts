@@ -26,6 +26,8 @@ export class Observer {
   );
   /** Events that no other database stored when theirs was lost, by `formatDot`. Some return from Kafka, or were on their way. */
   readonly lost = new Set<string>();
+  /** Events that a replaced database had not discarded. The runbook of forks lists those that the others have. */
+  readonly replaced = new Set<string>();
   lostDatabases = 0;
   /** A decided strong event is among the lost ones: a majority of the members has lost its database. */
   hasLostDecisions = false;
@@ -139,6 +141,7 @@ export class Observer {
           Math.max(records.length, this.storedIn(region, shard, of)),
         );
         for (const record of records) {
+          if (!table.discarded.has(dotKey(record))) this.replaced.add(formatDot(record, shard));
           if (
             databases.some((one) => one.shard(shard).events.get(of)?.[record.seq - 1]?.hash === record.hash)
           )
