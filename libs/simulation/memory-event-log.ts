@@ -233,7 +233,8 @@ export class MemoryEventLog implements EventLog {
   }
 
   async saveCheckpoint(checkpoint: CheckpointRow): Promise<void> {
-    const { checkpoints } = this.database;
+    const { checkpoints, isServerChecked } = this.database;
+    if (!isServerChecked) return;
     const key = entityKey(checkpoint.entity);
     if (checkpoint.events >= (checkpoints.get(key)?.events ?? 0)) checkpoints.set(key, checkpoint);
   }
@@ -397,6 +398,7 @@ export class MemoryEventLog implements EventLog {
   async dropMutations(horizonMillis: number, stable: ReadonlyMap<number, VersionVector>): Promise<number> {
     const { database } = this;
     database.mutationHorizonMillis = Math.max(database.mutationHorizonMillis, horizonMillis);
+    if (!database.isServerChecked) return 0;
     let dropped = 0;
     for (const [id, copies] of database.mutations) {
       for (const [key, row] of copies) {

@@ -2,6 +2,7 @@ import type { EntityRef } from '@atoll/core/events/event.js';
 import type { CheckpointRow } from '@atoll/engine/ports/event-log.js';
 import type { Connections } from './connections.js';
 import type { Statement } from './protocol/binary-query.js';
+import { isServerChecked } from './ownership.js';
 
 const readCheckpoint: Statement = {
   name: 'atoll_checkpoint',
@@ -25,7 +26,7 @@ const upsertCheckpoint: Statement = {
   name: 'atoll_save_checkpoint',
   text: `
     insert into atoll.checkpoint (entity_type, entity_id, shard, events, state)
-    values ($1, $2, $3, $4, convert_to($5, 'UTF8'))
+    select $1::text, $2::text, $3::int2, $4::int8, convert_to($5, 'UTF8') where ${isServerChecked}
     on conflict (entity_type, entity_id) do update set events = excluded.events, state = excluded.state
     where checkpoint.events <= excluded.events`,
 };

@@ -112,6 +112,17 @@ test('no shard is taken over before a server that was started is checked (INV-8)
   expect(await log.takeOver(0, process, 1_000)).toMatchObject({ kind: 'taken' });
 });
 
+test('no checkpoint is saved before a server that was started is checked', async () => {
+  const log = await open();
+  const checkpoint = { entity: { type: 'cart', id: '1' }, shard: 0, events: 1, state: '{}' };
+  await sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
+  await log.saveCheckpoint(checkpoint);
+  expect(await log.checkpoint(checkpoint.entity)).toBeUndefined();
+  await log.database.confirm((await log.database.read()).serverStart, true, 0);
+  await log.saveCheckpoint(checkpoint);
+  expect(await log.checkpoint(checkpoint.entity)).toEqual(checkpoint);
+});
+
 test('skips epochs once for each start of the server, in the shards that have one', async () => {
   const log = await open();
   await sql.query(`update atoll.shard_owner set promised_epoch = '2.7' where shard = 0`);

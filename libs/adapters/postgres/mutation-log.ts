@@ -3,6 +3,7 @@ import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
 import type { Connections } from './connections.js';
 import { int2Array, int8Array, textArray } from './protocol/binary-array.js';
 import type { Statement } from './protocol/binary-query.js';
+import { isServerChecked } from './ownership.js';
 
 const horizonName = 'mutation_horizon_millis';
 
@@ -24,7 +25,7 @@ const deleteMutations: Statement = {
       delete from atoll.mutation where ctid = any (array(
         select mutation.ctid
         from atoll.mutation
-        where mutation.created_millis <= $1::int8 and exists (
+        where mutation.created_millis <= $1::int8 and ${isServerChecked} and exists (
           select from atoll.actor
           join unnest($2::int2[], $3::text[], $4::int8[]) as stable (shard, actor, seq) on stable.actor = actor.name
           where actor.id = mutation.actor and stable.shard = mutation.shard and mutation.seq <= stable.seq)

@@ -39,14 +39,20 @@ function readOwner([shard, owner, address, ownerEpoch, leaseRemainingMillis, act
 const leaseEnd = (millis: string): string =>
   `clock_timestamp() + ${millis}::float8 * interval '1 millisecond'`;
 
-/** Not before a server that was started is checked: it may have been restored since the last `countRenewal` (PROTOCOL §9). */
+/**
+ * False after a start of the server, until that is checked (PROTOCOL §9). The database may have been restored since the last
+ * `countRenewal`, so no statement without a fence may store what the process remembers.
+ */
+export const isServerChecked =
+  'exists (select from atoll.region_identity where server_started_at = pg_postmaster_start_time())';
+
 const takeOverShard: Statement = {
   name: 'atoll_take_over',
   text: `
     update atoll.shard_owner
     set owner = $2, owner_address = $3, owner_epoch = owner_epoch + 1, lease_until = ${leaseEnd('$4')}
     where shard = $1::int2 and (lease_until < clock_timestamp() or owner = $2)
-      and exists (select from atoll.region_identity where server_started_at = pg_postmaster_start_time())
+      and ${isServerChecked}
     returning owner_epoch`,
 };
 

@@ -392,7 +392,7 @@ export interface EventLog {
     limitPerActor?: number,
   ): Promise<readonly StoredEvent[]>;
   checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined>;
-  /** Replaces the entity's checkpoint, unless that has more events. */
+  /** Replaces the entity's checkpoint, unless that has more events, or a start of the server is not checked yet. */
   saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
   /** For people: all stored events of an entity, also discarded ones, the latest arrival first. */
   entityHistory(entity: EntityRef, shard: number, page: ArrivalPage): Promise<readonly ArrivedEvent[]>;
@@ -467,7 +467,7 @@ export interface EventLog {
 
   /**
    * Deletes mutation records created at or before the horizon whose events are stable, and raises the stored
-   * horizon. Returns the number of deleted records.
+   * horizon. Deletes none while a start of the server is not checked. Returns the number of deleted records.
    */
   dropMutations(horizonMillis: number, stable: ReadonlyMap<number, VersionVector>): Promise<number>;
   /** Records of commands created at or before this time may have been deleted. Milliseconds since 1970. */
