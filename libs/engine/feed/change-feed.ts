@@ -1,5 +1,6 @@
 import { dotKey, formatDot, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, includes, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { isLogEntity } from '@atoll/core/consensus/records.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { missingDependency } from '@atoll/core/sessions/dependencies.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
@@ -144,7 +145,7 @@ export class ChangeFeed {
       const to = Math.min(upTo, from + stepEventsMax - 1);
       for (const { event } of await this.eventsOf(shard, actor, { from, to })) {
         if (this.stopped) return true;
-        const isApplied = !unapplied.has(dotKey(event.dot));
+        const isApplied = !unapplied.has(dotKey(event.dot)) && this.knowsTypeOf(event);
         if (isApplied && !(await this.areDependenciesDelivered(event, view))) break;
         if (!isApplied && this.parts.followed.skippedBytes >= this.context.limits.feedSkippedBytesMax) break;
         const change = pendingChange(event);
@@ -170,7 +171,8 @@ export class ChangeFeed {
     let hasDelivered = false;
     for (const events of this.skipped.get(shard)?.values() ?? []) {
       for (const event of events.values()) {
-        if (unapplied.has(dotKey(event.dot)) || !(await this.areDependenciesDelivered(event, view))) continue;
+        if (unapplied.has(dotKey(event.dot)) || !this.knowsTypeOf(event)) continue;
+        if (!(await this.areDependenciesDelivered(event, view))) continue;
         const after = await this.valueAfter(shard, event);
         this.removeSkipped(shard, event.dot);
         this.countSkipped(event, -1);
@@ -179,6 +181,11 @@ export class ChangeFeed {
       }
     }
     return hasDelivered;
+  }
+
+  /** The owner of the shard may have applied an event before this process has learned its type. It is skipped until then. */
+  private knowsTypeOf({ entity }: Pick<Event, 'entity'>): boolean {
+    return this.context.types.has(entity.type) || isLogEntity(entity);
   }
 
   /** @param view read after the event was found to be applied */
