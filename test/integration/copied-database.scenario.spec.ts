@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { expect, it, type TestContext } from 'vitest';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { newMutationId, NoResponse, RequestRefused } from '@atoll/client';
-import { createRegionClient, handOverAll, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, findProblems, handOverAll, type RegionClient } from '@atoll/client/admin';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { paceOf } from '@atoll/checkers/workload/progress.js';
 import { atollProgram } from '../../libs/testing/atoll-program.js';
@@ -125,6 +125,8 @@ it.concurrent.for([
           { operations: [{ field: 'count', op: 'increment', by: 1 }] },
           { mutationId: newMutationId(copied) },
         );
+    // A region can be ready before its first heartbeat has arrived, and a planned handover needs that.
+    await until(async () => (await findProblems(harness.clients)).contact.length === 0);
     // As a leader, the region would create events for the clients of other regions.
     await handOverAll(harness.client(leader), harness.clients);
     await writeInOriginal();
