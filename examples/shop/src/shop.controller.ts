@@ -32,7 +32,7 @@ export class ShopController {
 
   /**
    * A repeated request takes the units once. Of several requests for one cart, one creates the order; the others fail and give
-   * their units back.
+   * their units back. After a 503 or 504 the units stay taken, so the caller repeats the request with the same key.
    */
   @Post('carts/:id/checkout')
   async checkout(@Param('id') id: string, @AtollSession() shopper: Session<Shop>) {

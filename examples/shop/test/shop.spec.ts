@@ -139,6 +139,8 @@ test('the stock equals the sum of the orders, although checkouts are sent twice 
     const region = pick(names);
     const status = await post(region, `/carts/${cart}/checkout`, key);
     steps.push(`${cart} with ${key} in ${region}: ${status}`);
+    // The outcome is unknown, and the units stay taken until the request is repeated.
+    if (status === 503 || status === 504) await checkOut(cart, key);
   };
   await Promise.all(
     carts.map(async (cart) => {
