@@ -34,6 +34,13 @@ function write(region: Region, id: string, ...operations: FieldOperation[]): Pro
   return suite.client(region).change({ type: 'order', id }, { operations }, options);
 }
 
+/** Repeats a write until it is refused as expected. Which regions declare a field is known only after their next heartbeat. */
+async function expectRefusal(attempt: () => Promise<unknown>, expected: object): Promise<void> {
+  await expect
+    .poll(() => attempt().catch((error: unknown) => error), { timeout: millisMax })
+    .toMatchObject(expected);
+}
+
 async function read(region: Region, id: string, type = 'order'): Promise<unknown> {
   const response = await fetch(new URL(`/v1/entities/${type}/${id}`, suite.url(region)));
   const body = (await response.json()) as { readonly value?: unknown };
@@ -116,9 +123,9 @@ describe('while clients write in every region', () => {
       );
     await expectEverywhere('1', { state: 'packed', size: 'huge', tags: ['gift'] });
     await expectEverywhere('1', { weight: 3 }, 'parcel');
-    await expect(write('eu', '1', { field: 'tags', op: 'add', element: 'x' })).rejects.toMatchObject({
+    await expectRefusal(() => write('eu', '1', { field: 'tags', op: 'add', element: 'x' }), {
       code: 'unknown_field',
-      message: expect.stringContaining('us') as string,
+      message: expect.stringContaining('The release in us does') as string,
     });
     await writers.goOn();
     await expectNoneQuarantined();
@@ -148,10 +155,11 @@ describe('while clients write in every region', () => {
       code: 'disputed_field',
       message: expect.stringMatching(/(us and eu|eu and us) declare order\.notes differently/) as string,
     };
-    await expect(write('eu', '2', set('notes', 'x'))).rejects.toMatchObject(disputed);
-    await expect
-      .poll(() => write('us', '2', add('red')).catch((error: unknown) => error), { timeout: millisMax })
-      .toMatchObject(disputed);
+    await expect(write('eu', '2', set('notes', 'x'))).rejects.toMatchObject({
+      code: expect.stringMatching(/^(unknown|disputed)_field$/) as string,
+    });
+    await expectRefusal(() => write('eu', '2', set('notes', 'x')), disputed);
+    await expectRefusal(() => write('us', '2', add('red')), disputed);
     await write('eu', '2', set('size', 'large'));
     await writers.goOn();
     await deploy('us', 'notes-as-text');

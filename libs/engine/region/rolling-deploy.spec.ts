@@ -362,6 +362,21 @@ describe('a field that two releases declare differently', () => {
     expect(await everywhere()).toMatchObject({ value: { title: 'goes on', tags: ['red'] }, quarantined: 0 });
   });
 
+  it('is refused also before the first heartbeat names the other region', async () => {
+    await deploy('us', withTags(addWinsSet()));
+    await write('us', add);
+    await everywhere();
+    world.links.isolate('eu', regions);
+    await deploy('eu', withTags(counter()));
+    await expect(write('eu', count)).rejects.toMatchObject({
+      code: 'unknown_field',
+      message: expect.stringContaining('An earlier release declared note.tags') as string,
+    });
+    world.links.reconnect('eu', regions);
+    await world.clock.advance(10_000);
+    await expect(write('eu', count)).rejects.toMatchObject({ code: 'disputed_field' });
+  });
+
   it.each([
     ['the region that declared it later takes the other policy', 'eu', ['blue', 'red']],
     ['the region that declared it first takes the other policy', 'us', 1],
