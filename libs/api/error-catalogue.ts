@@ -60,6 +60,14 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     whatToDo:
       'Check the spelling. For a new field, deploy all regions before the clients that write it. Writes of strong types are decided by the release of the leader.',
   },
+  unknown_index: {
+    httpStatus: 404,
+    grpcStatus: 'NOT_FOUND',
+    title: 'No such index',
+    meaning:
+      'The release of the process that received the query declares no index of this name for the type.',
+    whatToDo: 'Check the spelling. For a new index, deploy all regions before the clients that use it.',
+  },
   disputed_field: {
     httpStatus: 409,
     grpcStatus: 'FAILED_PRECONDITION',
@@ -291,6 +299,14 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'The request depends, by its session token or by `observed`, on events that did not arrive here within `Atoll-Max-Wait`. Or an earlier change of a strong entity was not decided within this time. Nothing was written.',
     whatToDo: 'Retry, allow a longer `Atoll-Max-Wait`, or use the region that issued the token.',
+  },
+  index_not_ready: {
+    httpStatus: 503,
+    grpcStatus: 'UNAVAILABLE',
+    title: 'The index is still being built in this region',
+    meaning:
+      'The index is new in this region, and its build did not finish within `Atoll-Max-Wait`. `progress` has the entities that are `done`, and their `total` when the build began.',
+    whatToDo: 'Retry, or use another region. `atoll status` shows the progress.',
   },
   entity_quarantined: {
     httpStatus: 423,

@@ -29,6 +29,8 @@ export const pageSizeDefault = 100;
  * the process serves no other request.
  */
 export const pageBytesMax = 4 * 1024 * 1024;
+/** Entities that a query counts, which takes some milliseconds. */
+export const countedEntitiesMax = 10_000;
 /** Conflicts of one field that a summary counts, which takes some tenths of a second. */
 export const countedConflictsMax = 200_000;
 /** All headers of a request together. The session token is the longest of them. */

@@ -6,6 +6,7 @@ import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import { versionLengthMax } from './etag.js';
 import {
   batchChangesMax,
+  countedEntitiesMax,
   getManyIdsMax,
   operationsMax,
   pageSizeDefault,
@@ -169,6 +170,36 @@ export const listQuery = z.strictObject({
   after: entityId.optional().meta({ description: 'Last id of the previous page' }),
   limit,
 });
+const bound = z
+  .union([z.string(), z.number(), z.boolean()], { error: 'It must be a text, a number or a boolean.' })
+  .optional();
+export const queryRequest = z
+  .strictObject({
+    index: text(64).min(1).refine(wellFormed, badText).meta({ example: 'byCustomer' }),
+    where: z
+      .record(text(256), z.unknown())
+      .default({})
+      .meta({
+        description: 'A value, or null, for each field in `by` of the index. For a set: one element',
+        example: { customer: 'c17' },
+      }),
+    range: z.strictObject({ gt: bound, gte: bound, lt: bound, lte: bound }).optional().meta({
+      description:
+        'Bounds for the field `orderBy` of the index. They have one JSON type, and match only values of it',
+    }),
+    order: z.enum(['asc', 'desc']).default('asc'),
+    after: text(4_096)
+      .min(1)
+      .optional()
+      .meta({ description: '`next` of the previous page, from any region' }),
+    limit: z.number().int().min(1).max(pageSizeMax).default(pageSizeDefault),
+    count: z
+      .boolean()
+      .default(false)
+      .meta({ description: `Also count the entities of all pages, up to ${countedEntitiesMax}` }),
+  })
+  .meta({ id: 'QueryRequest' });
+export type QueryRequest = z.output<typeof queryRequest>;
 const pageOfRegion = text(512)
   .refine(wellFormed, badText)
   .optional()

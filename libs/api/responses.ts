@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { errorCatalogue } from './error-catalogue.js';
-import { countedConflictsMax } from './limits.js';
+import { countedConflictsMax, countedEntitiesMax } from './limits.js';
 
 /** Response bodies. The OpenAPI description is generated from these schemas; `types.ts` has the same types without zod. */
 
@@ -68,6 +68,20 @@ export const entities = z
   })
   .meta({ id: 'Entities' });
 export type EntitiesResponse = z.output<typeof entities>;
+
+export const queryPage = entities
+  .extend({
+    session,
+    count: z
+      .number()
+      .int()
+      .optional()
+      .meta({
+        description: `Only on request: the entities of all pages. ${countedEntitiesMax} means at least so many`,
+      }),
+  })
+  .meta({ id: 'QueryPage' });
+export type QueryResponse = z.output<typeof queryPage>;
 
 export const write = z
   .strictObject({
@@ -345,6 +359,9 @@ export const entityTypes = z
             }),
           }),
         ),
+        indexes: z
+          .record(z.string(), z.strictObject({ by: z.array(z.string()), orderBy: z.string().nullable() }))
+          .meta({ description: 'By name: the indexes that the release of this process declares' }),
       }),
     ),
   })

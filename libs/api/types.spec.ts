@@ -14,6 +14,7 @@ describe('the types of the client', () => {
     expectTypeOf<keyof types.EntityRead>().toExtend<keyof responses.EntityResponse>();
     expectTypeOf<keyof types.ListedEntity>().toExtend<keyof responses.ListedEntity>();
     expectTypeOf<keyof types.EntityPage>().toExtend<keyof responses.EntitiesResponse>();
+    expectTypeOf<keyof types.QueryPage>().toExtend<keyof responses.QueryResponse>();
     expectTypeOf<responses.WriteResponse>().toExtend<types.WriteResult>();
     expectTypeOf<responses.TransactionResponse>().toExtend<types.TransactionResult>();
     expectTypeOf<keyof types.HistoryEntry>().toExtend<keyof responses.HistoryResponse['entries'][number]>();
@@ -33,6 +34,7 @@ describe('the types of the client', () => {
     expectTypeOf<keyof types.BatchChange>().toExtend<keyof requests.BatchChange>();
     expectTypeOf<keyof types.TransactionChange>().toExtend<keyof requests.TransactionChange>();
     expectTypeOf<keyof types.Change>().toExtend<keyof requests.ChangeRequest>();
+    expectTypeOf<keyof types.EntityQuery>().toExtend<keyof requests.QueryRequest>();
     expectTypeOf<keyof types.ConflictQuery>().toExtend<keyof z.input<typeof requests.conflictsQuery>>();
   });
 });

@@ -156,6 +156,30 @@ export interface EntityPage {
   readonly session: string;
 }
 
+/** Asks an index of a type for a page of entities. */
+export interface EntityQuery {
+  readonly index: string;
+  /** A value, or `null`, for each field in `by` of the index. For a set: one element. */
+  readonly where?: JsonObject | undefined;
+  /** Bounds for the field `orderBy`. They have one JSON type, and match only values of it. */
+  readonly range?:
+    { readonly [Side in 'gt' | 'gte' | 'lt' | 'lte']?: string | number | boolean | undefined } | undefined;
+  /** Default: `asc`. */
+  readonly order?: 'asc' | 'desc' | undefined;
+  /** `next` of the previous page, from any region. */
+  readonly after?: string | undefined;
+  /** 1 to 1 000; default 100. A page also ends at 4 MiB. */
+  readonly limit?: number | undefined;
+  readonly count?: boolean | undefined;
+}
+
+/** `session` covers everything that the page depends on, also the changes that removed entities from it. */
+export interface QueryPage extends EntityPage {
+  /** Only on request: the entities of all pages. 10 000 means at least so many. */
+  readonly count?: number | undefined;
+  readonly region: string;
+}
+
 interface HybridTime {
   readonly wallMillis: number;
   readonly counter: number;
@@ -305,4 +329,8 @@ export interface EntityTypeDescription {
   readonly consistency: string;
   /** `policy` has its name, version and options. Its `schema` is the JSON Schema of a value, or of an element of a set. */
   readonly fields: Readonly<Record<string, { readonly policy: Json; readonly fallback: Json }>>;
+  /** By name: the indexes that the responding process declares. */
+  readonly indexes: Readonly<
+    Record<string, { readonly by: readonly string[]; readonly orderBy: string | null }>
+  >;
 }

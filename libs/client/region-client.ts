@@ -12,11 +12,13 @@ import type {
   ConflictPage,
   ConflictQuery,
   EntityPage,
+  EntityQuery,
   EntityRead,
   EntityRef,
   EntityTypeDescription,
   HistoryPage,
   Problem,
+  QueryPage,
   TransactionChange,
   TransactionResult,
   WriteResult,
@@ -64,6 +66,7 @@ export interface RegionClient {
   /** At most 500 ids. One entry per id, in the same order. */
   readMany(type: string, ids: readonly string[], options?: CallOptions): Promise<EntityPage>;
   list(type: string, page: PageQuery, options?: CallOptions): Promise<EntityPage>;
+  query(type: string, query: EntityQuery, options?: CallOptions): Promise<QueryPage>;
   change(entity: EntityRef, change: Change, options: WriteOptions): Promise<WriteResult>;
   remove(entity: EntityRef, options: WriteOptions): Promise<WriteResult>;
   /** Not atomic. One outcome per change, in the same order. */
@@ -182,7 +185,7 @@ function entityPath({ type, id }: EntityRef): string {
 function reads(
   json: JsonCall,
   get: JsonGet,
-): Pick<RegionClient, 'read' | 'readMany' | 'list' | 'history' | 'writeStatus'> {
+): Pick<RegionClient, 'read' | 'readMany' | 'list' | 'query' | 'history' | 'writeStatus'> {
   return {
     async read(entity, options) {
       try {
@@ -199,6 +202,10 @@ function reads(
     },
     list: (type, page, options) =>
       get<EntityPage>(`/v1/entities/${encodeURIComponent(type)}?${queryOf({ ...page })}`, options),
+    query(type, body, options) {
+      const path = `/v1/entities/${encodeURIComponent(type)}/query`;
+      return json<QueryPage>({ method: 'POST', path, body, ...(options ? { options } : {}) });
+    },
     history: (entity, page, options) =>
       get<HistoryPage>(`${entityPath(entity)}/history?${queryOf({ ...page })}`, options),
     writeStatus: (mutationId, options) =>

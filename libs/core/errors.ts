@@ -8,6 +8,7 @@ export const errorCodes = [
   'invalid_request',
   'unknown_type',
   'unknown_field',
+  'unknown_index',
   'disputed_field',
   'unknown_operation',
   'invalid_value',
@@ -36,6 +37,7 @@ export const errorCodes = [
   'invalid_session',
   'session_lost_writes',
   'not_caught_up',
+  'index_not_ready',
   'entity_quarantined',
   'too_stale',
   'read_redirected',
@@ -98,6 +100,7 @@ export class OperatingError extends Error {
 
 const retryableCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'not_caught_up',
+  'index_not_ready',
   'too_stale',
   'no_quorum',
   'acks_incomplete',

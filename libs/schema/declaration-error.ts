@@ -1,5 +1,5 @@
 export type DeclarationCode =
-  'invalid_name' | 'invalid_options' | 'invalid_schema' | 'invalid_default' | 'laws_broken';
+  'invalid_name' | 'invalid_options' | 'invalid_schema' | 'invalid_default' | 'invalid_index' | 'laws_broken';
 
 /** An invalid declaration. It is thrown where the mistake is, and stops the service at startup. */
 export class DeclarationError extends Error {

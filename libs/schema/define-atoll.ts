@@ -7,6 +7,7 @@ import {
 import { DeclarationError } from './declaration-error.js';
 import type { EntityDeclaration } from './entity.js';
 import type { FieldDeclaration } from './field.js';
+import { defineIndexes } from './indexes.js';
 
 export type Entities = Readonly<Record<string, EntityDeclaration>>;
 
@@ -78,6 +79,7 @@ function entityType(name: string, declaration: EntityDeclaration): EntityType {
       path,
     );
   }
+  const indexes = defineIndexes(name, fields, declaration.indexes);
   return {
     name,
     schemaVersion,
@@ -85,6 +87,7 @@ function entityType(name: string, declaration: EntityDeclaration): EntityType {
     consistency,
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
+    ...(indexes.size > 0 && { indexes }),
     fields: new Map(named.map(([field, declared]) => [field, fieldOf(name, field, declared)])),
   };
 }

@@ -2,10 +2,9 @@ import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import type { DeleteRule } from '@atoll/core/entity/entity-type.js';
 import { DeclarationError } from './declaration-error.js';
-import type { FieldDeclaration, OperationOf, ValueOf } from './field.js';
+import type { Fields, OperationOf, ValueOf } from './field.js';
+import type { Indexes, IndexesFor } from './indexes.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
-
-export type Fields = Readonly<Record<string, FieldDeclaration>>;
 
 type Consistency = 'eventual' | 'strong';
 
@@ -15,8 +14,14 @@ type Consistency = 'eventual' | 'strong';
  * Once events are stored, the policies of their fields, `onDelete`, `consistency` and `partitionBy` must not change. A region does
  * not start with a declaration that cannot read its stored events (`docs/reference/deploys.md`).
  */
-export interface EntityOptions<F extends Fields, C extends Consistency = Consistency> {
+export interface EntityOptions<
+  F extends Fields,
+  C extends Consistency = Consistency,
+  I extends Indexes = IndexesFor<F>,
+> {
   readonly fields: F;
+  /** At most 8, by name. A query names one of them (`docs/reference/queries.md`). */
+  readonly indexes?: I;
   /**
    * Effect of a delete on concurrent updates. `update-wins` (default): the delete removes only the updates
    * that it had seen. `delete-wins`: updates that had not seen the delete have no effect.
@@ -46,8 +51,13 @@ export interface EntityOptions<F extends Fields, C extends Consistency = Consist
   readonly schemaVersion?: number;
 }
 
-export interface EntityDeclaration<F extends Fields = Fields, C extends Consistency = Consistency> {
+export interface EntityDeclaration<
+  F extends Fields = Fields,
+  C extends Consistency = Consistency,
+  I extends Indexes = Indexes,
+> {
   readonly fields: F;
+  readonly indexes: I;
   readonly onDelete: DeleteRule;
   readonly consistency: C;
   readonly acks?: 'local' | '1';
@@ -80,11 +90,13 @@ const schemaVersionMax = 1_000_000;
  *
  * @throws DeclarationError if an option is invalid
  */
-export function entity<const F extends Fields, C extends Consistency = 'eventual'>(
-  options: EntityOptions<F, C>,
-): EntityDeclaration<F, NoInfer<C>> {
+export function entity<
+  const F extends Fields,
+  C extends Consistency = 'eventual',
+  const I extends IndexesFor<F> = Record<never, never>,
+>(options: EntityOptions<F, C, I>): EntityDeclaration<F, NoInfer<C>, NoInfer<I>> {
   const { fields, onDelete = 'update-wins', consistency = 'eventual', schemaVersion = 1 } = options;
-  const { acks, partitionBy } = options;
+  const { acks, partitionBy, indexes = {} as I } = options;
   if (onDelete !== 'update-wins' && onDelete !== 'delete-wins') {
     throw new DeclarationError(
       'invalid_options',
@@ -118,6 +130,7 @@ export function entity<const F extends Fields, C extends Consistency = 'eventual
   }
   return {
     fields,
+    indexes,
     onDelete,
     consistency: consistency as C,
     schemaVersion,

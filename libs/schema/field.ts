@@ -3,9 +3,10 @@ import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 
 /**
  * A field with its merge policy. `Value` is the type that a read returns, `Operation` that of a write's
- * operations without the name of the field.
+ * operations without the name of the field. `Keys` has the member `by` or `orderBy` if an index can use the field there, with the type of
+ * the values that a query names.
  */
-export interface FieldDeclaration<Value = unknown, Operation = unknown> {
+export interface FieldDeclaration<Value = unknown, Operation = unknown, Keys = unknown> {
   readonly policy: AnyPolicy;
   /** Value that reads return while the field has none. */
   readonly fallback?: Json;
@@ -16,8 +17,11 @@ export interface FieldDeclaration<Value = unknown, Operation = unknown> {
    */
   readonly findBrokenLaw?: () => string | undefined;
   /** For the compiler only. A string key, so that the types of several copies of this package are compatible. */
-  readonly '~types'?: { readonly value: Value; readonly operation: Operation };
+  readonly '~types'?: { readonly value: Value; readonly operation: Operation; readonly keys?: Keys };
 }
+
+export type Fields = Readonly<Record<string, FieldDeclaration>>;
 
 export type ValueOf<Field> = Field extends FieldDeclaration<infer Value, unknown> ? Value : never;
 export type OperationOf<Field> = Field extends FieldDeclaration<unknown, infer Operation> ? Operation : never;
+export type KeysOf<Field> = Field extends FieldDeclaration<unknown, unknown, infer Keys> ? Keys : never;

@@ -6,9 +6,9 @@ export {
   type EntityOperation,
   type EntityOptions,
   type EntityValue,
-  type Fields,
 } from './entity.js';
-export type { FieldDeclaration, OperationOf, ValueOf } from './field.js';
+export type { FieldDeclaration, Fields, OperationOf, ValueOf } from './field.js';
+export type { IndexDeclaration, IndexFields, IndexName, IndexRange, IndexWhere } from './indexes.js';
 export * from './policies.js';
 export { DeclarationError, type DeclarationCode } from './declaration-error.js';
 export type { StandardSchema } from './standard-schema.js';

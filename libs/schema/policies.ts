@@ -17,6 +17,12 @@ interface RegisterOptions<Value> {
   readonly default?: Value;
 }
 
+/** An index can use the field in `by` and as `orderBy`. */
+export interface SortedKeys<Key> {
+  readonly by: Key;
+  readonly orderBy: Key;
+}
+
 /** With a default, reads never return null. */
 type OrNull<Options> = Options extends { readonly default: unknown } ? never : null;
 
@@ -30,7 +36,11 @@ export function lastWriterWins<
 >(
   schema?: Schema,
   options?: Options,
-): FieldDeclaration<OutputOf<Schema> | OrNull<Options>, SetValue<InputOf<Schema>>> {
+): FieldDeclaration<
+  OutputOf<Schema> | OrNull<Options>,
+  SetValue<InputOf<Schema>>,
+  SortedKeys<OutputOf<Schema> | null>
+> {
   const checked = schema === undefined ? undefined : valueSchema(schema);
   const fallback = defaultOf(options?.default, checked);
   return { policy: core.lastWriterWins(checked), ...(fallback === undefined ? {} : { fallback }) };
@@ -48,7 +58,8 @@ export function multiValue<
   options?: Options,
 ): FieldDeclaration<
   OutputOf<Schema> | { readonly siblings: readonly (OutputOf<Schema> | null)[] } | OrNull<Options>,
-  SetValue<InputOf<Schema>>
+  SetValue<InputOf<Schema>>,
+  { readonly by: OutputOf<Schema> | null }
 > {
   const checked = schema === undefined ? undefined : valueSchema(schema);
   const fallback = defaultOf(options?.default, checked);
@@ -62,12 +73,12 @@ export interface Increment {
 }
 
 /** A counter without bounds. Retried increments count once. For stock and quotas, use `boundedCounter`. */
-export function counter(): FieldDeclaration<number, Increment> {
+export function counter(): FieldDeclaration<number, Increment, SortedKeys<number>> {
   return { policy: core.counter() };
 }
 
 /** A counter that only increases. */
-export function growOnlyCounter(): FieldDeclaration<number, Increment> {
+export function growOnlyCounter(): FieldDeclaration<number, Increment, SortedKeys<number>> {
   return { policy: core.growOnlyCounter() };
 }
 
@@ -118,7 +129,7 @@ export function boundedCounter(options: {
    * majority stores it. Default: the escrow of a failed region stays unavailable until the region returns.
    */
   readonly escrowLease?: { readonly millis: number };
-}): FieldDeclaration<BoundedValue, BoundedOperation> {
+}): FieldDeclaration<BoundedValue, BoundedOperation, { readonly orderBy: number }> {
   const { min, max, escrowLease } = options;
   const leaseMillis = escrowLease?.millis;
   const isLease = Number.isInteger(leaseMillis) && leaseMillis !== undefined;
@@ -163,7 +174,11 @@ export interface SetOperation<Element> {
  */
 export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
   schema?: Schema,
-): FieldDeclaration<readonly OutputOf<Schema>[], SetOperation<InputOf<Schema>>> {
+): FieldDeclaration<
+  readonly OutputOf<Schema>[],
+  SetOperation<InputOf<Schema>>,
+  { readonly by: OutputOf<Schema> }
+> {
   return { policy: core.addWinsSet(schema && valueSchema(schema)) };
 }
 
@@ -174,12 +189,18 @@ export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>
  */
 export function removeWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
   schema?: Schema,
-): FieldDeclaration<readonly OutputOf<Schema>[], SetOperation<InputOf<Schema>>> {
+): FieldDeclaration<
+  readonly OutputOf<Schema>[],
+  SetOperation<InputOf<Schema>>,
+  { readonly by: OutputOf<Schema> }
+> {
   return { policy: core.removeWinsSet(schema && valueSchema(schema)) };
 }
 
 /** A boolean. The declaration chooses whether a concurrent enable or disable wins. */
-export function flag(options: FlagOptions): FieldDeclaration<boolean, { readonly op: 'enable' | 'disable' }> {
+export function flag(
+  options: FlagOptions,
+): FieldDeclaration<boolean, { readonly op: 'enable' | 'disable' }, { readonly by: boolean }> {
   const { concurrent } = options;
   if (concurrent !== 'enable-wins' && concurrent !== 'disable-wins') {
     throw new DeclarationError(
@@ -193,7 +214,8 @@ export function flag(options: FlagOptions): FieldDeclaration<boolean, { readonly
 /** A register that keeps the greatest number written. */
 export function maxRegister(): FieldDeclaration<
   number | null,
-  { readonly op: 'raise'; readonly value: number }
+  { readonly op: 'raise'; readonly value: number },
+  SortedKeys<number | null>
 > {
   return { policy: core.maxRegister() };
 }
@@ -201,7 +223,8 @@ export function maxRegister(): FieldDeclaration<
 /** A register that keeps the smallest number written. */
 export function minRegister(): FieldDeclaration<
   number | null,
-  { readonly op: 'lower'; readonly value: number }
+  { readonly op: 'lower'; readonly value: number },
+  SortedKeys<number | null>
 > {
   return { policy: core.minRegister() };
 }
@@ -218,7 +241,7 @@ const statusLengthMax = 64;
  */
 export function orderedStatus<const Status extends string>(
   statuses: readonly Status[],
-): FieldDeclaration<Status, { readonly op: 'advance'; readonly to: Status }> {
+): FieldDeclaration<Status, { readonly op: 'advance'; readonly to: Status }, { readonly by: Status }> {
   const named = statuses.every(
     (status) => typeof status === 'string' && status.length > 0 && status.length <= statusLengthMax,
   );

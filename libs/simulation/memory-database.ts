@@ -10,6 +10,7 @@ import {
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { IndexProgress } from '@atoll/engine/ports/entity-indexes.js';
 import {
   CommitRefused,
   type CheckpointRow,
@@ -56,6 +57,12 @@ export interface ShardTable {
   readonly discarded: Map<string, DiscardedRow>;
 }
 
+/** A stored index. It has no entries: a query filters and sorts the entities. */
+export interface IndexRecord {
+  declaredMillis: number;
+  progress: IndexProgress;
+}
+
 export interface MemoryDatabaseOptions {
   readonly region: string;
   readonly actor: Actor;
@@ -80,6 +87,10 @@ export class MemoryDatabase {
   readonly conflicts = new Map<string, ConflictRow>();
   readonly checkpoints = new Map<string, CheckpointRow>();
   readonly types = new Map<string, TypeDescription>();
+  /** By the identity of the definition. */
+  readonly indexes = new Map<string, IndexRecord>();
+  /** Entities that one step of the build of an index passes. With 0, no build advances. */
+  indexBuildStep = 100;
   readonly consumerOffsets = new Map<
     string,
     { readonly topic: string; readonly partition: number; readonly offset: string }

@@ -1,6 +1,7 @@
 import { assert } from '@atoll/core/encoding/assert.js';
-import { compareDots, dotKey } from '@atoll/core/clocks/dot.js';
+import { compareDots, dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
@@ -9,6 +10,7 @@ import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
 import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { IndexProgress, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
 import {
   type BatchRead,
   type BatchRows,
@@ -44,6 +46,7 @@ import {
   type MemoryDatabase,
   type ShardTable,
 } from './memory-database.js';
+import { comparePositions, scanIndex } from './scan-index.js';
 
 const utf8 = new TextDecoder();
 const encoder = new TextEncoder();
@@ -56,6 +59,8 @@ interface OwnedShard {
   readonly shard: number;
   readonly ownerEpoch: number;
 }
+
+const notStored: IndexProgress = { isReady: false, done: 0, total: 0 };
 
 /** How long a process stays listed after its last renewal. */
 const processForgottenMillis = 3_600_000;
@@ -285,19 +290,58 @@ export class MemoryEventLog implements EventLog {
     limit: number,
     bytesMax = Infinity,
   ): Promise<readonly ListedRow[]> {
-    const isQuarantined = ({ shard, entity }: EntityRow): boolean =>
-      unappliedOf(this.database.shard(shard)).some(
-        (row) => row.state === 'quarantined' && entityKey(row.entity) === entityKey(entity),
-      );
-    const page = [...this.database.entities.values()]
-      .filter((row) => row.entity.type === type && row.value !== null)
+    const page = this.entitiesOf(type)
       .filter((row) => after === undefined || compareBytes(row.entity.id, after) > 0)
       .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
       .slice(0, limit);
-    return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state)).map((row) => ({
-      ...row,
-      isQuarantined: isQuarantined(row),
-    }));
+    return this.listed(page, bytesMax);
+  }
+
+  async declareIndexes(indexes: readonly IndexDefinition[]): Promise<void> {
+    const declaredMillis = this.database.nowMillis();
+    for (const index of indexes) {
+      const identity = indexIdentity(index);
+      const total = this.entitiesOf(index.type).length;
+      const progress = this.database.indexes.get(identity)?.progress ?? { ...notStored, total };
+      this.database.indexes.set(identity, { declaredMillis, progress });
+    }
+  }
+
+  async buildIndex(index: IndexDefinition): Promise<IndexProgress> {
+    const record = this.database.indexes.get(indexIdentity(index));
+    if (record?.progress.isReady === false) {
+      const { done, total } = record.progress;
+      const reached = done + this.database.indexBuildStep;
+      record.progress = { isReady: reached > total, done: Math.min(reached, total), total };
+    }
+    return record?.progress ?? notStored;
+  }
+
+  async removeUnusedIndexes(unusedMillis: number): Promise<boolean> {
+    const { indexes, nowMillis } = this.database;
+    for (const [identity, { declaredMillis }] of indexes)
+      if (nowMillis() - declaredMillis >= unusedMillis) indexes.delete(identity);
+    return false;
+  }
+
+  async queryIndex(query: IndexQuery): ReturnType<EventLog['queryIndex']> {
+    const { index, after, order, limit, bytesMax = Infinity, countMax } = query;
+    const progress = this.database.indexes.get(indexIdentity(index))?.progress ?? notStored;
+    if (!progress.isReady) return { kind: 'not-ready', progress };
+    const matches = scanIndex(this.entitiesOf(index.type), query);
+    const rest = matches.filter(({ position }) => !after || comparePositions(after, position, order) < 0);
+    const rows = this.listed(
+      rest.slice(0, limit).map(({ row }) => row),
+      bytesMax,
+    );
+    const lastApplied = this.database.shards.map((table, shard) => [shard, lastAppliedOf(table)] as const);
+    return {
+      kind: 'page',
+      rows,
+      next: rest.length > rows.length ? rest[rows.length - 1]?.position : undefined,
+      count: countMax === undefined ? undefined : Math.min(matches.length, countMax),
+      lastApplied: new Map(lastApplied.filter(([, vector]) => vector.size > 0)),
+    };
   }
 
   async listStates(type: string, after: string | undefined, limit: number): Promise<readonly StateRow[]> {
@@ -437,6 +481,22 @@ export class MemoryEventLog implements EventLog {
     return this.database.nowMillis();
   }
 
+  /** The entities of a type that exist. */
+  private entitiesOf(type: string): readonly EntityRow[] {
+    return [...this.database.entities.values()].filter(
+      (row) => row.entity.type === type && row.value !== null,
+    );
+  }
+
+  private listed(rows: readonly EntityRow[], bytesMax: number): readonly ListedRow[] {
+    return firstBytes(rows, bytesMax, ({ state }) => Buffer.byteLength(state)).map((row) => ({
+      ...row,
+      isQuarantined: unappliedOf(this.database.shard(row.shard)).some(
+        ({ state, entity }) => state === 'quarantined' && entityKey(entity) === entityKey(row.entity),
+      ),
+    }));
+  }
+
   private historyOf(entity: EntityRef, shard: number): readonly EventRecord[] {
     return this.database.shard(shard).histories.get(entityKey(entity)) ?? [];
   }
@@ -463,6 +523,16 @@ function regionCursorsOf(table: ShardTable): readonly RegionCursorRow[] {
       .map(({ dot }) => dot.seq);
     return { ...row, causal: Math.min(row.stored, ...pending.map((seq) => seq - 1)) };
   });
+}
+
+function lastAppliedOf(table: ShardTable): VersionVector {
+  const vector = new Map<Actor, number>();
+  for (const { actor, stored } of cursorsOf(table)) {
+    let seq = stored;
+    while (table.unapplied.has(dotKey({ actor, seq }))) seq -= 1;
+    if (seq > 0) vector.set(actor, seq);
+  }
+  return vector;
 }
 
 function unappliedOf(table: ShardTable): readonly UnappliedRow[] {

@@ -108,6 +108,7 @@ describe('after a delete', () => {
     schemaVersion: 1,
     consistency: 'eventual',
     fields: { ...fields, lines },
+    indexes: {},
   };
 
   it('adds what was removed to what was written since', () => {

@@ -73,6 +73,7 @@ it('lets each region change any declared type in Play', () => {
       schemaVersion: 1,
       consistency: 'eventual',
       fields: { [field]: description },
+      indexes: {},
     };
     expect(ownTypes([declared])).toEqual([declared]);
     const { first, steps, rows } = ownEntity(declared);

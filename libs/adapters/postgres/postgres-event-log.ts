@@ -246,6 +246,16 @@ export class PostgresEventLog implements EventLog {
   readonly listStates: EventLog['listStates'] = (...args) =>
     mapErrors(entityReads.listStates(this.pools.reads, ...args));
 
+  // Indexes
+
+  readonly declareIndexes: EventLog['declareIndexes'] = async () => {};
+  readonly buildIndex: EventLog['buildIndex'] = async () => ({ isReady: false, done: 0, total: 0 });
+  readonly removeUnusedIndexes: EventLog['removeUnusedIndexes'] = async () => false;
+  readonly queryIndex: EventLog['queryIndex'] = async ({ index }) => ({
+    kind: 'not-ready',
+    progress: await this.buildIndex(index),
+  });
+
   // Events
 
   readonly entityEvents: EventLog['entityEvents'] = (...args) =>

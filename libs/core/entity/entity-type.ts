@@ -3,6 +3,7 @@ import type { Json } from '../encoding/json.js';
 import { onlyRemoves, type AnyPolicy } from '../crdt/policy.js';
 import type { Event } from '../events/event.js';
 import type { PartitionRule } from '../events/sharding.js';
+import type { IndexDefinition } from './index-definition.js';
 
 /**
  * Effect of a delete on concurrent updates. `update-wins`: a delete removes only the updates that it had
@@ -38,6 +39,8 @@ export interface EntityType {
   readonly acks?: 'local' | '1';
   /** Absent: the whole id decides the shard. */
   readonly partitionBy?: PartitionRule;
+  /** By name: the indexes that the code of this process declares. Other regions do not learn them. Absent: none. */
+  readonly indexes?: ReadonlyMap<string, IndexDefinition>;
 }
 
 /**

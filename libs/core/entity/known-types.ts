@@ -31,7 +31,12 @@ export function withDescription(
     if (applied) fields.set(field, applied);
   }
   const whole = { name, schemaVersion, onDelete, consistency, fields };
-  return { ...whole, ...(declared?.acks && { acks: declared.acks }), ...(partitionBy && { partitionBy }) };
+  return {
+    ...whole,
+    ...(declared?.acks && { acks: declared.acks }),
+    ...(partitionBy && { partitionBy }),
+    ...(declared?.indexes && { indexes: declared.indexes }),
+  };
 }
 
 /** The declared types, with everything that only the descriptions have. */

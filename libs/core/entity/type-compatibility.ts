@@ -58,7 +58,11 @@ export function describeForClients(type: EntityType) {
     const origin = declaredIn && { declaredIn: [...declaredIn] };
     return [name, { policy: policy.description, fallback, ...origin }] as const;
   });
-  return { ...describeType(type), fields: Object.fromEntries(fields) };
+  const indexes = [...(type.indexes ?? [])].map(
+    ([name, { by, orderBy }]) =>
+      [name, { by: by.map((field) => field.name), orderBy: orderBy?.name ?? null }] as const,
+  );
+  return { ...describeType(type), fields: Object.fromEntries(fields), indexes: Object.fromEntries(indexes) };
 }
 
 /** A difference between two descriptions of a type. */

@@ -5,6 +5,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { EntityIndexes } from './entity-indexes.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
@@ -289,7 +290,7 @@ export interface ArrivalPage {
  *
  * Unless stated otherwise, methods throw `LogUnavailable`.
  */
-export interface EventLog {
+export interface EventLog extends EntityIndexes {
   readonly identity: RegionIdentity;
 
   /**

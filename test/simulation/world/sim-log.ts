@@ -117,6 +117,12 @@ export class SimLog implements EventLog {
   readonly listEntities: EventLog['listEntities'] = (...args) =>
     this.call(() => this.inner.listEntities(...args));
   readonly listStates: EventLog['listStates'] = (...args) => this.call(() => this.inner.listStates(...args));
+  readonly declareIndexes: EventLog['declareIndexes'] = (...args) =>
+    this.call(() => this.inner.declareIndexes(...args));
+  readonly buildIndex: EventLog['buildIndex'] = (...args) => this.call(() => this.inner.buildIndex(...args));
+  readonly removeUnusedIndexes: EventLog['removeUnusedIndexes'] = (...args) =>
+    this.call(() => this.inner.removeUnusedIndexes(...args));
+  readonly queryIndex: EventLog['queryIndex'] = (...args) => this.call(() => this.inner.queryIndex(...args));
   readonly conflicts: EventLog['conflicts'] = (...args) => this.call(() => this.inner.conflicts(...args));
   readonly countConflicts: EventLog['countConflicts'] = (...args) =>
     this.call(() => this.inner.countConflicts(...args));

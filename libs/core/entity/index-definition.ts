@@ -1,0 +1,69 @@
+import { canonicalText } from '../encoding/canonical-json.js';
+import { isObject, type Json, type JsonObject } from '../encoding/json.js';
+
+/**
+ * Where an index finds the keys in the value of a field:
+ * - `value`: the value is the key.
+ * - `siblings`: the same, but of `{ siblings: […] }` each sibling is a key.
+ * - `elements`: each element of the array is a key. An empty set has none.
+ * - `bounded`: the member `value` of the object is the key.
+ */
+export type KeyShape = 'value' | 'siblings' | 'elements' | 'bounded';
+
+export type IndexedField = {
+  readonly name: string;
+  readonly shape: KeyShape;
+  /**
+   * Stands for the field if the stored value lacks it or has null: the default, or else the initial value of the policy. Reads show
+   * the same. For `bounded` it is the number.
+   */
+  readonly missing: Json;
+};
+
+/**
+ * An index of an entity type (PROTOCOL §14). It belongs to the release that a process runs, and is not part of the type's description.
+ * It has no name: equal definitions are one index.
+ */
+export type IndexDefinition = {
+  readonly type: string;
+  /** A query names a key of each. At most one has several keys. */
+  readonly by: readonly IndexedField[];
+  /** Has the shape `value` or `bounded`. `null`: entities are ordered by id alone. */
+  readonly orderBy: IndexedField | null;
+};
+
+/** A bound of a range. A text has fewer than `sortedTextBytesMax` bytes. */
+export type Bound = boolean | number | string;
+
+/** Bounds of one JSON type, at most one on each side. They match only keys of that type. Without a bound, all keys match. */
+export interface KeyRange {
+  readonly gt?: Bound | undefined;
+  readonly gte?: Bound | undefined;
+  readonly lt?: Bound | undefined;
+  readonly lte?: Bound | undefined;
+}
+
+/** Texts are ordered by so many bytes of their UTF-8. An entry of a B-tree has a limited size, and no commit may fail for that. */
+export const sortedTextBytesMax = 256;
+
+/** The canonical text that identifies an index. */
+export function indexIdentity(definition: IndexDefinition): string {
+  return canonicalText(definition);
+}
+
+/** The keys of a field in the value of an entity, as it is stored or as reads show it. A value of another shape is its own key. */
+export function keysOf({ name, shape, missing }: IndexedField, entity: JsonObject): readonly Json[] {
+  const value = entity[name] ?? missing;
+  if (shape === 'elements' && Array.isArray(value)) return value as readonly Json[];
+  if (shape === 'siblings' && isObject(value) && Array.isArray(value.siblings))
+    return value.siblings as readonly Json[];
+  return [shape === 'bounded' && isObject(value) ? (value.value ?? null) : value];
+}
+
+/** @param where one key for each field of `by`, in that order */
+export function matchesWhere({ by }: IndexDefinition, where: readonly Json[], entity: JsonObject): boolean {
+  return by.every((field, place) => {
+    const wanted = canonicalText(where[place] ?? null);
+    return keysOf(field, entity).some((key) => canonicalText(key) === wanted);
+  });
+}

@@ -1,0 +1,128 @@
+import { describe, expect, expectTypeOf, it } from 'vitest';
+import { z } from 'zod';
+import { withDescription } from '@atoll/core/entity/known-types.js';
+import { describeType } from '@atoll/core/entity/type-compatibility.js';
+import {
+  addWinsMap,
+  addWinsSet,
+  boundedCounter,
+  counter,
+  defineAtoll,
+  entity,
+  flag,
+  lastWriterWins,
+  multiValue,
+  orderedStatus,
+  text,
+  type IndexName,
+  type IndexRange,
+  type IndexWhere,
+} from './index.js';
+
+const fields = {
+  board: lastWriterWins(z.string()),
+  priority: lastWriterWins(z.enum(['low', 'high']), { default: 'low' }),
+  title: multiValue(z.string()),
+  owner: multiValue(z.string()),
+  state: orderedStatus(['open', 'done']),
+  archived: flag({ concurrent: 'enable-wins' }),
+  votes: counter(),
+  seats: boundedCounter({ min: 2 }),
+  tags: addWinsSet(z.int()),
+  lines: addWinsMap(counter()),
+  body: text(),
+};
+const card = entity({
+  fields,
+  indexes: {
+    byBoard: { by: ['board', 'priority', 'state', 'archived'], orderBy: 'seats' },
+    byTag: { by: ['tags'] },
+    byTitle: { by: ['title'], orderBy: 'board' },
+    popular: { orderBy: 'votes' },
+  },
+});
+type Card = typeof card;
+
+const typeOf = (declared: ReturnType<typeof entity> | Card) =>
+  defineAtoll({ entities: { card: declared } }).entityTypes.get('card')!;
+
+describe('the definition of an index', () => {
+  it('has what reads show for each missing field', () => {
+    expect(typeOf(card).indexes?.get('byBoard')).toEqual({
+      type: 'card',
+      by: [
+        { name: 'board', shape: 'value', missing: null },
+        { name: 'priority', shape: 'value', missing: 'low' },
+        { name: 'state', shape: 'value', missing: 'open' },
+        { name: 'archived', shape: 'value', missing: false },
+      ],
+      orderBy: { name: 'seats', shape: 'bounded', missing: 2 },
+    });
+  });
+
+  it('is not part of the description, and stays when the type learns one', () => {
+    const description = describeType(typeOf(entity({ fields })));
+    expect(describeType(typeOf(card))).toEqual(description);
+    const known = withDescription(typeOf(card), description, {
+      declaredIn: () => [],
+      isConfigured: () => true,
+    });
+    expect([...(known.indexes?.keys() ?? [])]).toEqual(['byBoard', 'byTag', 'byTitle', 'popular']);
+  });
+
+  const nine = Object.fromEntries([...'abcdefghi'].map((name) => [name, { by: ['board'] }]));
+  it.each([
+    [nine, '9 indexes are declared; the maximum is 8'],
+    [{ 'by-board': { by: ['board'] } }, "invalid name 'by-board' for an index"],
+    [{ a: {} }, 'entities.card.indexes.a: an index is {'],
+    [{ a: null }, 'an index is {'],
+    [{ a: { by: 'board' } }, 'an index is {'],
+    [{ a: { by: ['board'], unique: true } }, 'an index is {'],
+    [{ a: { by: ['board', 'board'] } }, 'at most 4 different fields'],
+    [{ a: { by: ['board', 'priority', 'state', 'archived', 'votes'] } }, 'at most 4 different fields'],
+    [{ a: { by: ['toString'] } }, "by names 'toString', but the fields are board, priority"],
+    [{ a: { by: ['body'] } }, "'body' has the policy text; by needs a register"],
+    [{ a: { by: ['lines'] } }, "'lines' has the policy add-wins-map"],
+    [{ a: { by: ['seats'] } }, "'seats' has the policy bounded-counter"],
+    [{ a: { orderBy: 'title' } }, "'title' has the policy multi-value; orderBy needs"],
+    [{ a: { by: ['tags', 'board'] } }, "the set 'tags' is indexed alone"],
+    [{ a: { by: ['tags'], orderBy: 'votes' } }, "the set 'tags' is indexed alone"],
+    [{ a: { by: ['title', 'owner'] } }, 'only one multiValue field'],
+  ])('is refused for %j', (indexes, message) => {
+    const declare = () => typeOf(entity({ fields, indexes: indexes as never }));
+    expect(declare).toThrow(message);
+    expect(declare).toThrow(expect.objectContaining({ name: 'DeclarationError' }));
+  });
+});
+
+describe('the compiler', () => {
+  it('refuses fields that an index cannot use', () => {
+    // @ts-expect-error a text document
+    entity({ fields, indexes: { a: { by: ['body'] } } });
+    // @ts-expect-error a text document
+    entity({ fields, indexes: { a: { orderBy: 'body' } } });
+    // @ts-expect-error no such field
+    entity({ fields, indexes: { a: { by: ['bord'] } } });
+    // @ts-expect-error siblings have no order
+    entity({ fields, indexes: { a: { orderBy: 'title' } } });
+  });
+
+  it('derives the names, `where` and `range` of queries', () => {
+    expectTypeOf<IndexName<Card>>().toEqualTypeOf<'byBoard' | 'byTag' | 'byTitle' | 'popular'>();
+    const { entities } = defineAtoll({ entities: { plain: entity({ fields }) } });
+    expectTypeOf<IndexName<typeof entities.plain>>().toBeNever();
+    expect(entities.plain.indexes).toEqual({});
+    expectTypeOf<IndexWhere<Card, 'byBoard'>>().toEqualTypeOf<{
+      readonly board: string | null;
+      readonly priority: 'low' | 'high' | null;
+      readonly state: 'open' | 'done';
+      readonly archived: boolean;
+    }>();
+    expectTypeOf<IndexWhere<Card, 'byTag'>>().toEqualTypeOf<{ readonly tags: number }>();
+    expectTypeOf<IndexWhere<Card, 'byTitle'>>().toEqualTypeOf<{ readonly title: string | null }>();
+    expectTypeOf<{ votes: 1 }>().not.toExtend<IndexWhere<Card, 'popular'>>();
+    expectTypeOf<IndexRange<Card, 'byBoard'>['gt']>().toEqualTypeOf<number | undefined>();
+    expectTypeOf<IndexRange<Card, 'byTitle'>['lte']>().toEqualTypeOf<string | undefined>();
+    expectTypeOf<IndexRange<Card, 'byTag'>>().toBeNever();
+  });
+});

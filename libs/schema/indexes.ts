@@ -1,0 +1,150 @@
+import { isObject, type Json } from '@atoll/core/encoding/json.js';
+import { isDeclarableName } from '@atoll/core/entity/entity-type.js';
+import type { IndexDefinition, IndexedField, KeyShape } from '@atoll/core/entity/index-definition.js';
+import { DeclarationError } from './declaration-error.js';
+import type { Fields, KeysOf } from './field.js';
+
+/** Finds the entities with given values in the fields `by`, in the order of the field `orderBy` and then of their ids. */
+export interface IndexDeclaration<By extends string = string, OrderBy extends string = string> {
+  /**
+   * Up to 4 registers, statuses, flags or counters, of which one may be a `multiValue`. Or one set, without `orderBy`. Default: none,
+   * so the index has all entities.
+   */
+  readonly by?: readonly By[];
+  /** A register other than `multiValue`, a counter or a bounded counter. */
+  readonly orderBy?: OrderBy;
+}
+
+type Use = 'by' | 'orderBy';
+
+type FieldsFor<F extends Fields, U extends Use> = {
+  [K in keyof F & string]: KeysOf<F[K]> extends Record<U, unknown> ? K : never;
+}[keyof F & string];
+
+/** The indexes that a type with these fields can declare, by name. */
+export type IndexesFor<F extends Fields> = Readonly<
+  Record<string, IndexDeclaration<FieldsFor<F, 'by'>, FieldsFor<F, 'orderBy'>>>
+>;
+
+export type Indexes = Readonly<Record<string, IndexDeclaration>>;
+
+type KeyOf<E, Name, U extends Use> = E extends { readonly fields: infer F }
+  ? KeysOf<F[Name & keyof F]> extends Record<U, infer Key>
+    ? Key
+    : never
+  : never;
+
+type IndexOf<E, Name> = E extends { readonly indexes: infer I } ? I[Name & keyof I] : never;
+
+/** The names of the indexes of an entity type. */
+export type IndexName<E> = E extends { readonly indexes: infer I } ? keyof I & string : never;
+
+/** The fields in `by` of an index; `never` if it has none. */
+export type IndexFields<E, Name> =
+  IndexOf<E, Name> extends { readonly by: readonly (infer Field extends string)[] } ? Field : never;
+
+/** `where` of a query: a value for each field in `by`. For a set it is one element. */
+export type IndexWhere<E, Name> = [IndexFields<E, Name>] extends [never]
+  ? Readonly<Record<string, never>>
+  : { readonly [Field in IndexFields<E, Name>]: KeyOf<E, Field, 'by'> };
+
+/** Distributes over the JSON types, because the bounds of a range have one type. Any text can bound an enum. */
+type RangeOf<Key> = Key extends string
+  ? Bounds<string>
+  : Key extends number
+    ? Bounds<number>
+    : Key extends boolean
+      ? Bounds<boolean>
+      : never;
+
+type Bounds<Bound> = { readonly [Side in 'gt' | 'gte' | 'lt' | 'lte']?: Bound | undefined };
+
+/** `range` of a query: bounds for the field `orderBy`; `never` if the index has none. */
+export type IndexRange<E, Name> =
+  IndexOf<E, Name> extends { readonly orderBy: infer Field } ? RangeOf<KeyOf<E, Field, 'orderBy'>> : never;
+
+/** Each index adds to every commit of its type. */
+const indexesMax = 8;
+const byFieldsMax = 4;
+
+/** The policies that an index can use, by their names. */
+const shapes: Readonly<Record<Use, ReadonlyMap<string, KeyShape>>> = {
+  by: new Map([
+    ['last-writer-wins', 'value'],
+    ['max-register', 'value'],
+    ['min-register', 'value'],
+    ['counter', 'value'],
+    ['grow-only-counter', 'value'],
+    ['ordered-status', 'value'],
+    ['flag', 'value'],
+    ['multi-value', 'siblings'],
+    ['add-wins-set', 'elements'],
+    ['remove-wins-set', 'elements'],
+  ]),
+  orderBy: new Map([
+    ['last-writer-wins', 'value'],
+    ['max-register', 'value'],
+    ['min-register', 'value'],
+    ['counter', 'value'],
+    ['grow-only-counter', 'value'],
+    ['bounded-counter', 'bounded'],
+  ]),
+};
+
+const usable: Readonly<Record<Use, string>> = {
+  by: 'a register, a status, a flag, a set, or a counter without bounds',
+  orderBy: 'a counter, or a register other than multiValue',
+};
+
+/** The definitions of the indexes that a type declares, by name. @throws DeclarationError */
+export function defineIndexes(
+  type: string,
+  fields: Fields,
+  indexes: Indexes,
+): ReadonlyMap<string, IndexDefinition> {
+  const path = `entities.${type}.indexes`;
+  const named = Object.entries(indexes);
+  if (named.length > indexesMax)
+    throw invalid(`${named.length} indexes are declared; the maximum is ${indexesMax}`, path);
+  return new Map(
+    named.map(([name, index]) => {
+      if (isDeclarableName(name)) return [name, { type, ...defineIndex(fields, index, `${path}.${name}`) }];
+      const detail = `invalid name '${name}' for an index: use 1 to 64 letters, digits and _, starting with a lowercase letter`;
+      throw new DeclarationError('invalid_name', detail, path);
+    }),
+  );
+}
+
+function defineIndex(fields: Fields, index: IndexDeclaration, path: string): Omit<IndexDefinition, 'type'> {
+  const { by: names = [], orderBy: orderName, ...others } = { ...index };
+  const [unknown] = Object.keys(others);
+  if (unknown !== undefined || !Array.isArray(names) || (names.length === 0 && orderName === undefined))
+    throw invalid("an index is { by: ['field', …], orderBy: 'field' }, with at least one of the two", path);
+  if (names.length > byFieldsMax || new Set(names).size < names.length)
+    throw invalid(`by needs at most ${byFieldsMax} different fields`, path);
+
+  const by = names.map((name: string) => indexedField(fields, name, 'by', path));
+  const orderBy = orderName === undefined ? null : indexedField(fields, orderName, 'orderBy', path);
+  const set = by.find(({ shape }) => shape === 'elements');
+  if (set && (by.length > 1 || orderBy))
+    throw invalid(`the set '${set.name}' is indexed alone: remove the other fields and orderBy`, path);
+  if (by.filter(({ shape }) => shape === 'siblings').length > 1)
+    throw invalid('by can have only one multiValue field', path);
+  return { by, orderBy };
+}
+
+function indexedField(fields: Fields, name: string, use: Use, path: string): IndexedField {
+  const field = Object.hasOwn(fields, name) ? fields[name] : undefined;
+  if (!field)
+    throw invalid(`${use} names '${name}', but the fields are ${Object.keys(fields).join(', ')}`, path);
+  const { policy, fallback } = field;
+  const shape = shapes[use].get(policy.name);
+  if (!shape) throw invalid(`'${name}' has the policy ${policy.name}; ${use} needs ${usable[use]}`, path);
+  const initial: Json = policy.value(policy.initial());
+  const missing = shape === 'bounded' && isObject(initial) ? initial.value : (initial ?? fallback);
+  return { name, shape, missing: missing ?? null };
+}
+
+function invalid(detail: string, path: string): DeclarationError {
+  return new DeclarationError('invalid_index', detail, path);
+}
