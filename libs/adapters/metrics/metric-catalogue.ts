@@ -107,7 +107,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: [],
   },
   batches_split_total: {
-    help: 'Batches that were split to find the item that the database rejects, or that causes an error',
+    help: 'Batches that were split: their commit took too long, or an item is rejected by the database or causes an error',
     labels: [],
   },
   unexpected_errors_total: {

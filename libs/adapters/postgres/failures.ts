@@ -1,6 +1,12 @@
 import pg from 'pg';
 import { InvariantViolation } from '@atoll/core/encoding/assert.js';
-import { CommitRefused, CommitUnknown, LogUnavailable, ReadRefused } from '@atoll/engine/ports/event-log.js';
+import {
+  CommitRefused,
+  CommitTimedOut,
+  CommitUnknown,
+  LogUnavailable,
+  ReadRefused,
+} from '@atoll/engine/ports/event-log.js';
 
 /**
  * The database is not the one of the configuration, or not the one with which the process started. A restart does not
@@ -25,6 +31,13 @@ export function failureOf(error: unknown): 'refused' | 'failed' | 'unknown' {
   return classesOfBadRows.has(error.code?.slice(0, 2) ?? '') ? 'refused' : 'failed';
 }
 
+/** SQLSTATE query_canceled, which the statement timeout causes. */
+const queryCanceled = '57014';
+
+export function sqlStateOf(error: unknown): string | undefined {
+  return error instanceof pg.DatabaseError ? error.code : undefined;
+}
+
 /** The error of the port for a failed commit. */
 export function commitError(error: unknown): Error {
   if (error instanceof LogUnavailable || isProgrammerError(error)) return error;
@@ -32,11 +45,10 @@ export function commitError(error: unknown): Error {
   switch (failureOf(error)) {
     case 'refused':
       return new CommitRefused(`Postgres rejected the batch: ${messageOf(error)}`, cause);
-    case 'failed':
-      return new LogUnavailable(
-        `Postgres could not run the batch, nothing was written: ${messageOf(error)}`,
-        cause,
-      );
+    case 'failed': {
+      const Failure = sqlStateOf(error) === queryCanceled ? CommitTimedOut : LogUnavailable;
+      return new Failure(`Postgres could not run the batch, nothing was written: ${messageOf(error)}`, cause);
+    }
     case 'unknown':
       return new CommitUnknown(
         `the connection failed during a commit, which may have succeeded: ${messageOf(error)}`,

@@ -5,7 +5,7 @@ import { connect, createServer, type AddressInfo, type Server, type Socket } fro
 import { join } from 'node:path';
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
+import { CommitTimedOut, CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import {
   cart,
   entityRow,
@@ -261,7 +261,7 @@ describe('a statement over the time limit', () => {
     const fence = await owned(log);
     const holder = await administer();
     await holder.query('begin; select from atoll.shard_owner where shard = 0 for update');
-    await expect(log.commit([part(fence)])).rejects.toBeInstanceOf(LogUnavailable);
+    await expect(log.commit([part(fence)])).rejects.toBeInstanceOf(CommitTimedOut);
     await holder.query('rollback');
     await holder.end();
     expect(await log.commit([part(fence)])).toEqual({ fenced: [] });

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { DatabaseError, type ClientBase } from 'pg';
 import type { Connections } from './connections.js';
-import { messageOf } from './failures.js';
+import { messageOf, sqlStateOf } from './failures.js';
 import { ensureSchema, lockSchema } from './migrate.js';
 import { columnExpression, type ColumnType, type ViewedField } from './view-columns.js';
 
@@ -117,10 +117,6 @@ const lockNotAvailable = '55P03';
 function reasonOf(error: unknown): string {
   const detail = error instanceof DatabaseError ? error.detail : undefined;
   return detail === undefined ? messageOf(error) : `${messageOf(error)}: ${detail.replaceAll('\n', '; ')}`;
-}
-
-function sqlStateOf(error: unknown): string | undefined {
-  return error instanceof DatabaseError ? error.code : undefined;
 }
 
 /** @returns the error, after which the transaction can go on */

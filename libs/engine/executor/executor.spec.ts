@@ -2,7 +2,12 @@ import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
-import { CommitRefused, CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
+import {
+  CommitRefused,
+  CommitTimedOut,
+  CommitUnknown,
+  LogUnavailable,
+} from '@atoll/engine/ports/event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 
 const wait = { maxWaitMillis: 2_000 };
@@ -206,6 +211,55 @@ it('stores the events of a stream in order when a refused batch is split and its
   await world.clock.advance(60_000);
   expect(world.storedOf('ap', 'us', 'likes', 'a')).toBe(6);
   expect(world.storedOf('eu', 'us', 'likes', 'a')).toBe(6);
+});
+
+describe('a commit that reaches the time limit of the database', () => {
+  const ids = Array.from({ length: 12 }, (_, index) => `e${index}`);
+
+  /** Two regions. The database of eu takes too long for a commit of these entities. */
+  async function started(isTooSlow: (ids: readonly string[]) => boolean): Promise<MemoryWorld> {
+    const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 2 });
+    const database = world.databases.get('eu')!;
+    const commit = database.commit.bind(database);
+    database.commit = (parts) => {
+      if (isTooSlow(parts.flatMap(({ entities }) => entities.map(({ entity }) => entity.id))))
+        throw new CommitTimedOut('canceling statement due to statement timeout');
+      return commit(parts);
+    };
+    return world;
+  }
+
+  const like = (world: MemoryWorld, region: string, id: string): Promise<unknown> =>
+    world.region(region).submit(world.incrementCommand('likes', id, 1), wait);
+
+  it('is split until its parts are fast enough, with commands and with received events', async () => {
+    const world = await started(({ length }) => length > 2);
+    const release = world.pauseDeliveries('eu');
+    await world.run(Promise.all(ids.flatMap((id) => [like(world, 'eu', id), like(world, 'us', id)])));
+    release();
+    await world.converged();
+    for (const id of ids) {
+      const { value } = await world.run(world.region('eu').read({ type: 'likes', id }, wait));
+      expect(value).toMatchObject({ count: 2 });
+    }
+    expect(world.count('batches_split_total')).toBeGreaterThan(0);
+  });
+
+  it('is repeated if it has a single command, until the deadline of the command', async () => {
+    const world = await started((written) => written.includes('slow'));
+    const other = ids.find((id) => world.shardOf('likes', id) !== world.shardOf('likes', 'slow'))!;
+    const outcomes = await world.run(Promise.allSettled(['slow', other].map((id) => like(world, 'eu', id))));
+    expect(outcomes).toMatchObject([{ reason: { code: 'deadline_exceeded' } }, { status: 'fulfilled' }]);
+  });
+
+  it('is repeated if it has a single event, whose stream does not stop', async () => {
+    let isSlow = true;
+    const world = await started(() => isSlow);
+    await world.run(like(world, 'us', 'a'));
+    await world.clock.until(() => world.count('commits_failed_total') > 3, 'eu has tried several times');
+    isSlow = false;
+    await world.clock.until(() => world.storedOf('eu', 'us', 'likes', 'a') === 1, 'eu stores the event');
+  });
 });
 
 describe('a bug in a merge policy', () => {

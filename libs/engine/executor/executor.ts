@@ -5,7 +5,13 @@ import { withDot, type VersionVector } from '@atoll/core/clocks/version-vector.j
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import { sleep } from '../ports/clock.js';
-import { CommitRefused, CommitUnknown, type EventLog, type ShardCommit } from '../ports/event-log.js';
+import {
+  CommitRefused,
+  CommitTimedOut,
+  CommitUnknown,
+  type EventLog,
+  type ShardCommit,
+} from '../ports/event-log.js';
 import type { PartOutcome } from '../ports/service.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import { applyDependents, isFulfilled, type ReliedOn } from './apply-dependents.js';
@@ -130,6 +136,8 @@ export class Executor {
     } catch (error) {
       if (error instanceof BatchTooLarge) return this.runParts(work, middleOf);
       if (isStorageError(error)) this.parts.health.failed(error, began);
+      if (error instanceof CommitTimedOut)
+        return hasDependents ? this.runBatch(work, false) : this.splitSlow(work);
       if (error instanceof CommitUnknown && sent) return this.resolveUnknown(sent);
       if (
         error instanceof CommitRefused ||
@@ -337,6 +345,17 @@ export class Executor {
     return [];
   }
 
+  /**
+   * Commits a batch in parts that took too long as a whole. A single item is repeated later, and is not refused: a lock or a
+   * stalled disk causes the same error, and a refused event would stop its stream.
+   */
+  private async splitSlow(work: readonly ShardWork[]): Promise<readonly ShardWork[]> {
+    if (work.length === 1 && work[0]?.items.length === 1) return work;
+    this.context.telemetry.count('batches_split_total');
+    // A received record stays whole, unless it is too slow by itself.
+    return this.runParts(work, (items) => middleOf(items) ?? items.length >> 1);
+  }
+
   /** Runs a batch for each shard, or two for the items of a single shard. @param splitAt the length of the first half */
   private async runParts(
     work: readonly ShardWork[],
@@ -345,9 +364,10 @@ export class Executor {
     const left: ShardWork[] = [];
     for (const one of work) {
       const middle = work.length === 1 ? splitAt(one.items) : undefined;
-      left.push(
-        ...(await (middle === undefined ? this.runBatch([one], false) : this.runHalves(one, middle))),
-      );
+      // Each part can take as long as the time limit of the database.
+      if (this.stopping) left.push(one);
+      else if (middle === undefined) left.push(...(await this.runBatch([one], false)));
+      else left.push(...(await this.runHalves(one, middle)));
     }
     return left;
   }

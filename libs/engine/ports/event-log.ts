@@ -223,7 +223,11 @@ export class ReadRefused extends Error {
 }
 /** The database cannot be reached or reports an operating error. The call has written nothing. */
 export class LogUnavailable extends Error {
-  override readonly name = 'LogUnavailable';
+  override readonly name: string = 'LogUnavailable';
+}
+/** The database cancelled the commit at its time limit. A smaller batch may succeed. */
+export class CommitTimedOut extends LogUnavailable {
+  override readonly name = 'CommitTimedOut';
 }
 
 /** Position of a conflict in a listing. */
@@ -353,7 +357,7 @@ export interface EventLog extends EntityIndexes {
    * `fenced`.
    *
    * @param isAllOrNone whether the parts depend on each other. If one fence does not match, all parts are left out.
-   * @throws CommitRefused, CommitUnknown, LogUnavailable
+   * @throws CommitRefused, CommitTimedOut, CommitUnknown, LogUnavailable
    */
   commit(
     shards: readonly ShardCommit[],
