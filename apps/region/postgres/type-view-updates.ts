@@ -3,6 +3,7 @@ import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
 import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import { viewedType } from '@atoll/adapters/postgres/type-views.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 
 const retryMillis = 10_000;
@@ -51,15 +52,7 @@ export class TypeViewUpdates {
   }
 
   private async change(): Promise<void> {
-    const views = [...this.types.values()].map(({ name, fields }) => ({
-      name,
-      fields: [...fields].map(([field, { policy, declaredIn }]) => ({
-        name: field,
-        policy: policy.description,
-        isLearned: declaredIn !== undefined,
-      })),
-    }));
-    const { kept } = await this.log.createTypeViews(views);
+    const { kept } = await this.log.createTypeViews([...this.types.values()].map(viewedType));
     this.isComplete = !kept.some(({ isInUse }) => isInUse);
     for (const { view, reason, isInUse } of kept) {
       if (this.logged.has(view)) continue;

@@ -1,6 +1,9 @@
 import type pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { z } from 'zod';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { encodeEntity, entityValue, storedValue } from '@atoll/core/entity/entity-state.js';
+import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import {
   addWinsMap,
   addWinsSet,
@@ -11,8 +14,10 @@ import {
   flag,
   lastWriterWins,
   maxRegister,
+  multiValue,
   orderedStatus,
   text,
+  type Fields,
 } from '@atoll/schema';
 import {
   cart,
@@ -24,6 +29,8 @@ import {
 } from '@atoll/test/contracts/event-log/fixtures.js';
 import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import { eventOf } from '@atoll/test/properties/make-event.js';
+import { declareTypes } from './declared-types.js';
 import { DatabaseRefused } from './failures.js';
 import { migrate } from './migrate.js';
 import { migrations } from './migrations.js';
@@ -32,6 +39,7 @@ import {
   type PostgresEventLog,
   type PostgresEventLogOptions,
 } from './postgres-event-log.js';
+import { viewedType } from './type-views.js';
 import type { ViewedField } from './view-columns.js';
 
 let database: ScratchDatabase;
@@ -205,6 +213,8 @@ describe('SQL views', () => {
   /** Fields that are declared without a schema. */
   const anyJson = (...names: string[]) => names.map((name) => ({ name, policy: null }));
   const value = (json: unknown): string => JSON.stringify(json);
+  const cartType = (fields: Fields) =>
+    defineAtoll({ entities: { cart: entity({ fields }) } }).entityTypes.get('cart')!;
 
   test('show events, entities and unapplied events as JSON and reject writes', async () => {
     const log = await open();
@@ -255,15 +265,16 @@ describe('SQL views', () => {
     const types = [{ name: 'cart', fields: anyJson('total', 'it"s \\ odd', 'id', 'value', 'never-set') }];
     expect(await log.createTypeViews(types)).toEqual({ created: ['cart'], kept: [] });
     const { rows } = await sql.query('select * from atoll_data.cart order by id');
+    const nulls = Object.fromEntries(types[0]!.fields.map(({ name }) => [name, null]));
     expect(rows).toEqual([
       {
         id: '1',
         total: 3,
         'it"s \\ odd': [true],
         'never-set': null,
-        value: { total: 3, 'it"s \\ odd': [true], id: 'inner' },
+        value: { ...nulls, total: 3, 'it"s \\ odd': [true], id: 'inner' },
       },
-      { id: '2', total: null, 'it"s \\ odd': null, 'never-set': null, value: { total: null } },
+      { id: '2', total: null, 'it"s \\ odd': null, 'never-set': null, value: nulls },
     ]);
     await expect(sql.query(`delete from atoll_data.cart where id = '1'`)).rejects.toThrow(
       'atoll_data.cart is read-only',
@@ -347,6 +358,73 @@ describe('SQL views', () => {
     expect(
       await query('select id from atoll_data.cart where owner is null and paid is null and "any" is null'),
     ).toEqual([{ id: '3' }]);
+  });
+
+  describe('after a release that adds fields and changes a default', () => {
+    const before = cartType({
+      priority: lastWriterWins(z.string(), { default: 'normal' }),
+      note: multiValue(),
+    });
+    const now = cartType({
+      priority: lastWriterWins(z.string(), { default: `low'); --\\` }),
+      note: multiValue(z.string(), { default: 'none' }),
+      archived: flag({ concurrent: 'enable-wins' }),
+      units: boundedCounter({ min: 2 }),
+      tags: addWinsSet(),
+    });
+    const set = (dot: string, field: string, value: Json, context = '') =>
+      eventOf(dot, { context, changes: [[field, { value }]] });
+    const states = [
+      [eventOf('us:1')],
+      [set('us:1', 'priority', 'normal')],
+      [set('us:1', 'priority', 'high'), set('us:2', 'priority', null, 'us:1')],
+      [set('us:1', 'note', null)],
+      [set('us:1', 'note', 'a'), set('eu:1', 'note', null)],
+    ].map((events) => rebuildFromLog(before, events));
+    const rowsWith = (valueOf: typeof storedValue) =>
+      states.map((state, id) => ({
+        ...entityRow(cart(`${id}`)),
+        state: value(encodeEntity(before, state)),
+        value: value(valueOf(before, state)),
+      }));
+
+    async function expectValuesOfReads(log: PostgresEventLog): Promise<void> {
+      await log.createTypeViews([viewedType(now)]);
+      const { rows } = await sql.query('select * from atoll_data.cart order by id');
+      expect(rows.map((row) => row.value)).toEqual(states.map((state) => entityValue(now, state)));
+      expect(rows[0]).toMatchObject({ priority: `low'); --\\`, archived: false, units: '2', tags: [] });
+    }
+
+    test('show what reads show', async () => {
+      const log = await open();
+      await (await Writer.of(log)).write({ entities: rowsWith(storedValue) });
+      await expectValuesOfReads(log);
+    });
+
+    test('show what reads show for values that an earlier build stored with their defaults', async () => {
+      await sql.query('begin');
+      await migrate(sql, migrations.slice(0, 5));
+      await declareTypes(sql, new Map([['cart', before]]));
+      const damaged = { ...entityRow(cart('damaged')), state: '{' };
+      for (const row of [...rowsWith(entityValue), damaged]) {
+        const insert = `insert into atoll.entity values (0, 'cart', $1, $2, $3)`;
+        await sql.query(insert, [row.entity.id, Buffer.from(row.state), Buffer.from(row.value ?? '')]);
+      }
+      await sql.query('commit');
+      const log = await open();
+      await sql.query(`delete from atoll.entity where id = 'damaged'`);
+      await expectValuesOfReads(log);
+    });
+  });
+
+  test('get a new default although a view of a user depends on them', async () => {
+    const log = await open();
+    await (await Writer.of(log)).write({ entities: [entityRow(cart('1'))] });
+    const withDefault = (x: number) => [viewedType(cartType({ x: lastWriterWins(z.int(), { default: x }) }))];
+    await log.createTypeViews(withDefault(1));
+    await sql.query('create schema reports; create view reports.mine as select x from atoll_data.cart');
+    expect(await log.createTypeViews(withDefault(2))).toEqual({ created: ['cart'], kept: [] });
+    expect((await sql.query('select x from reports.mine')).rows).toEqual([{ x: '2' }]);
   });
 
   test('change with the declaration of their type and are dropped with it', async () => {

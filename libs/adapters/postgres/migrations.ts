@@ -283,12 +283,59 @@ alter table atoll.region_identity
 alter table atoll.shard_owner add column actors json;
 `;
 
+/**
+ * Parses a stored value. `jsonb` refuses U+0000 and lone surrogates, which a custom policy can return, so they become U+FFFD.
+ * Canonical JSON escapes no other surrogates. The body is bound now: a reader cannot redirect it with a `search_path`.
+ */
+const parsedValues = String.raw`
+create function atoll.parse_value(value bytea) returns jsonb language sql stable parallel safe
+return case when position(E'\\\\u'::bytea in value) = 0 then convert_from(value, 'UTF8')
+  else regexp_replace(replace(convert_from(value, 'UTF8'), E'\\\\', E'\\u005c'), E'\\\\u(0000|d[89a-f]..)', E'\\\\ufffd', 'g')
+  end::jsonb;
+grant execute on function atoll.parse_value to public;
+`;
+
+/**
+ * Stored values had the defaults of the release that wrote them. This removes the fields that have no state, and the registers
+ * whose value is not that of one of their writes. The lock prevents deadlocks with the commits of running processes.
+ */
+const valuesWithoutDefaults = `
+create function atoll.unwritten_fields(entity atoll.entity, fields jsonb) returns text[] language plpgsql as $$
+declare states jsonb;
+begin
+  select jsonb_object_agg(split_part(key, '.', 1), value) into states
+  from jsonb_each(atoll.parse_value(entity.state) -> 'fields');
+  return array(
+    select shown.key from jsonb_each(atoll.parse_value(entity.value)) as shown
+    where case
+      when states -> shown.key is null then true
+      when fields -> shown.key -> 'policy' ->> 'name' in ('last-writer-wins', 'multi-value') then not exists (
+        select from jsonb_array_elements(states -> shown.key) as write
+        where write -> -1 <> 'null' and (write -> -1 = shown.value or shown.value -> 'siblings' @> jsonb_build_array(write -> -1)))
+    end);
+exception when data_exception then
+  -- A damaged row must not keep the region from starting.
+  return '{}';
+end $$;
+lock table atoll.entity in share row exclusive mode;
+with known as materialized (
+  select type, atoll.parse_value(convert_to(description::text, 'UTF8')) -> 'fields' as fields from atoll.known_type
+), found as materialized (
+  select type, id, atoll.unwritten_fields(entity, known.fields) as unwritten
+  from known join atoll.entity using (type) where value is not null
+)
+update atoll.entity set value = convert_to((atoll.parse_value(value) - unwritten)::text, 'UTF8')
+from found where (entity.type, entity.id) = (found.type, found.id) and unwritten <> '{}';
+drop function atoll.unwritten_fields;
+`;
+
 export const migrations: readonly Migration[] = [
   { number: 1, name: `initial schema, format ${storedFormat}`, sql: tables + views },
   { number: 2, name: 'process secrets', sql: processSecrets },
   { number: 3, name: 'known types', sql: knownTypes },
   { number: 4, name: 'open conflicts by field', sql: conflictsOfFields },
   { number: 5, name: 'successions', sql: successions },
+  { number: 6, name: 'values without defaults', sql: parsedValues + valuesWithoutDefaults },
 ];
 
 /** What the database records about an applied step. It differs if the step was changed later. */

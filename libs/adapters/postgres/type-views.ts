@@ -1,5 +1,8 @@
 import { createHash } from 'node:crypto';
 import { DatabaseError, type ClientBase } from 'pg';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { unwrittenValue } from '@atoll/core/entity/entity-state.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Connections } from './connections.js';
 import { messageOf, sqlStateOf } from './failures.js';
 import { ensureSchema, lockSchema } from './migrate.js';
@@ -9,6 +12,18 @@ import { columnExpression, type ColumnType, type ViewedField } from './view-colu
 export interface ViewedType {
   readonly name: string;
   readonly fields: readonly ViewedField[];
+}
+
+export function viewedType({ name, fields }: EntityType): ViewedType {
+  return {
+    name,
+    fields: [...fields].map(([fieldName, field]) => ({
+      name: fieldName,
+      policy: field.policy.description,
+      unwritten: unwrittenValue(field),
+      isLearned: field.declaredIn !== undefined,
+    })),
+  };
 }
 
 export interface TypeViews {
@@ -40,7 +55,8 @@ const nameBytesMax = 63;
 
 /**
  * Creates a read-only view per entity type in schema `atoll_data`. Its columns are the id, each field with the type of its
- * values, and the whole value; a field named `id` or `value` is only part of the value. Deleted entities are left out.
+ * values, and the whole value; a field named `id` or `value` is only part of the value. Deleted entities are left out. A field that
+ * the stored value lacks shows what reads show.
  *
  * A view changes only when its type does, and keeps the rights of other roles. Views of other types are dropped.
  */
@@ -74,10 +90,17 @@ export async function createTypeViews(
       const query = queryOf(type, new Map(existing.get(view)?.columns));
       const definition = fingerprint(type, query);
       if (existing.get(view)?.definition === definition) continue;
-      const grants = existing.has(view) ? await readGrants(client, view) : [];
+      const replace = viewSql(view, query, definition);
+      // With the same columns, Postgres replaces a view even if views of users depend on it.
+      if ((await tryToRun(client, replace)) === undefined) {
+        created.push(view);
+        continue;
+      }
       const columns = columnsOf(type);
-      const kept = grants.filter(({ column }) => column === null || columns.includes(column));
-      const statements = [viewSql(view, query, definition), ...kept.map(({ statement }) => statement)];
+      const grants = (await readGrants(client, view))
+        .filter(({ column }) => column === null || columns.includes(column))
+        .map(({ statement }) => statement);
+      const statements = [`drop view if exists atoll_data.${quoted(view)}`, replace, ...grants];
       if (await attempt(view, statements.join(';'))) created.push(view);
     }
     return { created, kept };
@@ -149,10 +172,12 @@ function queryOf(type: ViewedType, typesBefore: ReadonlyMap<string, ColumnType>)
     const expression = columnExpression('content.value', literal(field.name), field, typesBefore.get(column));
     return `${expression} as ${quoted(column)},`;
   });
+  const defaults = Object.fromEntries(type.fields.map(({ name, unwritten = null }) => [name, unwritten]));
+  const value = `${literal(canonicalText(defaults))}::jsonb || convert_from(entity.value, 'UTF8')::jsonb`;
   return `
     select entity.id, ${columns.join(' ')} content.value
     from atoll.entity
-    cross join lateral (select convert_from(entity.value, 'UTF8')::jsonb as value offset 0) as content
+    cross join lateral (select ${value} as value offset 0) as content
     where entity.type = ${literal(type.name)} and entity.value is not null`;
 }
 
@@ -160,9 +185,8 @@ function queryOf(type: ViewedType, typesBefore: ReadonlyMap<string, ColumnType>)
 function viewSql(view: string, query: string, definition: string): string {
   const name = `atoll_data.${quoted(view)}`;
   return `
-    drop view if exists ${name};
-    create view ${name} with (security_barrier) as ${query};
-    create trigger read_only instead of insert or update or delete on ${name}
+    create or replace view ${name} with (security_barrier) as ${query};
+    create or replace trigger read_only instead of insert or update or delete on ${name}
       for each row execute function atoll.reject_write();
     comment on view ${name} is ${literal(definition)}`;
 }

@@ -6,6 +6,8 @@ export interface ViewedField {
   readonly name: string;
   /** Name and options of the merge policy. */
   readonly policy: Json;
+  /** What reads show while the stored value lacks the field. Default: null. */
+  readonly unwritten?: Json;
   /** True if the code of this region does not declare the field. Then its schema is unknown. */
   readonly isLearned?: boolean;
 }

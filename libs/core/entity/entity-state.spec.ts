@@ -1,7 +1,14 @@
 import { expect, test } from 'vitest';
 import { eventOf, entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { canonicalText } from '../encoding/canonical-json.js';
-import { decodeEntity, encodeEntity, entityValue, isSuperseded, emptyEntity } from './entity-state.js';
+import {
+  decodeEntity,
+  encodeEntity,
+  entityValue,
+  isSuperseded,
+  emptyEntity,
+  storedValue,
+} from './entity-state.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 import {
   addWinsSet,
@@ -38,6 +45,19 @@ test('the value has every declared field, or its default', () => {
   });
   const named = eventOf('us:1', { changes: [['name', { value: 'tea' }]] });
   expect(entityValue(type, rebuildFromLog(type, [named]))).toMatchObject({ name: 'tea' });
+});
+
+test('the stored value has no defaults, and no field without changes', () => {
+  const liked = eventOf('us:1', {
+    changes: [
+      ['likes', { by: 2 }],
+      ['name', { value: 'tea' }],
+    ],
+  });
+  const cleared = eventOf('us:2', { context: 'us:1', changes: [['name', { value: null }]] });
+  expect(storedValue(type, rebuildFromLog(type, [liked]))).toEqual({ likes: 2, name: 'tea' });
+  expect(storedValue(type, rebuildFromLog(type, [liked, cleared]))).toEqual({ likes: 2 });
+  expect(storedValue(type, emptyEntity)).toBeUndefined();
 });
 
 test('a state is decoded to itself, and equal states have equal bytes', () => {

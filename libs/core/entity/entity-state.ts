@@ -12,7 +12,7 @@ import { decodeSession, encodeSession } from '../sessions/session-token.js';
 import { shardsMax } from '../events/sharding.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import type { CopiesByDot } from '../crdt/duplicates.js';
-import { type EntityType, fieldOf } from './entity-type.js';
+import { type EntityType, type Field, fieldOf } from './entity-type.js';
 import type { ReadContext } from '../crdt/policy.js';
 import { decodeConflictSummary, encodeConflictSummary, type ConflictSummary } from './conflict-summary.js';
 import { decodeDot, encodeDot, storedArray, storedNumber, storedObject } from '../crdt/state-codec.js';
@@ -91,6 +91,29 @@ export function entityValue(
     shown.push([name, value === null && fallback !== undefined ? fallback : value]);
   }
   return Object.fromEntries(shown);
+}
+
+/**
+ * The value that is stored beside the state, for SQL views and indexes. It has only the fields that have a value of their own, so
+ * it stays right when a release adds a field or changes a default. For a missing field, reads show `unwrittenValue`.
+ *
+ * @returns `undefined` if the entity does not exist
+ */
+export function storedValue(type: EntityType, state: EntityState): JsonObject | undefined {
+  if (state.liveUpdates.size === 0) return undefined;
+  const stored: [string, Json][] = [];
+  for (const [name, field] of state.fields) {
+    const { policy } = fieldOf(type, name);
+    const value = policy.value(field);
+    // A custom policy can begin with another value than null.
+    if (value !== null || unwrittenValue({ policy }) !== null) stored.push([name, value]);
+  }
+  return Object.fromEntries(stored);
+}
+
+/** What reads show for a field without changes: its default, or the first value of its policy. */
+export function unwrittenValue({ policy, fallback = null }: Field): Json {
+  return policy.value(policy.initial()) ?? fallback;
 }
 
 /**

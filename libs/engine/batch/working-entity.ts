@@ -28,7 +28,7 @@ import {
   emptyCheckpoint,
   type Checkpoint,
 } from '@atoll/core/entity/checkpoint.js';
-import { encodeEntity, type EntityState, entityValue, emptyEntity } from '@atoll/core/entity/entity-state.js';
+import { encodeEntity, type EntityState, emptyEntity, storedValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { ConflictRow, EntityRow } from '../ports/event-log.js';
@@ -376,11 +376,11 @@ export class WorkingEntity {
     return event;
   }
 
-  /** The state, and the value that reads return, both as canonical JSON: equal states are equal texts. */
+  /** The state and the value, both as canonical JSON: equal states are equal texts. */
   toRow(): EntityRow {
     const type = this.context.types.get(this.entity.type);
     assert(type !== undefined, 'an entity with applied events has a known type');
-    const value = entityValue(type, this.state);
+    const value = storedValue(type, this.state);
     const { summary } = this.conflicts.known(this.context.stable);
     return {
       entity: this.entity,

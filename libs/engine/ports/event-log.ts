@@ -55,7 +55,7 @@ export interface EntityRow {
   readonly shard: number;
   /** Merge state, as canonical JSON. */
   readonly state: string;
-  /** Value as clients read it, as canonical JSON; `null` if the entity does not exist. */
+  /** See `storedValue`: without defaults, as canonical JSON; `null` if the entity does not exist. */
   readonly value: string | null;
 }
 

@@ -10,6 +10,8 @@ import {
 } from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { unwrittenValue } from '@atoll/core/entity/entity-state.js';
+import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import type { Command } from '../ports/service.js';
@@ -54,8 +56,11 @@ async function expectTags(tags: unknown): Promise<void> {
     expect(await world.run(world.region(region).quarantine(9)), region).toEqual([]);
     const { value } = await world.run(world.region(region).read(note, wait));
     expect(value?.tags, region).toEqual(tags);
-    const stored = world.databases.get(region)!.entities.get('note/1')!.value;
-    expect(JSON.parse(stored ?? 'null'), region).toEqual(value ?? null);
+    const database = world.databases.get(region)!;
+    const { fields } = withDescriptions(new Map(), [...database.types.values()]).get('note')!;
+    const unwritten = Object.fromEntries([...fields].map(([name, field]) => [name, unwrittenValue(field)]));
+    const stored = database.entities.get('note/1')!.value;
+    expect(stored && { ...unwritten, ...JSON.parse(stored) }, region).toEqual(value ?? null);
   }
 }
 
