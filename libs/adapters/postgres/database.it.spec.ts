@@ -1,6 +1,7 @@
 import type pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { z } from 'zod';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { encodeEntity, entityValue, storedValue } from '@atoll/core/entity/entity-state.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
@@ -415,6 +416,19 @@ describe('SQL views', () => {
       await sql.query(`delete from atoll.entity where id = 'damaged'`);
       await expectValuesOfReads(log);
     });
+  });
+
+  test('show U+FFFD for U+0000 and lone surrogates, and null for NaN, which a custom policy can return', async () => {
+    const log = await open();
+    const odd = { 'key\0': ['\0\0', '\ud800x\udfff', '\\\0', '\\u0000', '\u0001😀'], average: NaN };
+    const writer = await Writer.of(log);
+    await writer.write({ entities: [{ ...entityRow(cart('1')), value: canonicalText({ odd }) }] });
+    const fields = [...anyJson('odd'), { name: 'first', policy: null, unwritten: '\0' }];
+    await log.createTypeViews([{ name: 'cart', fields }]);
+    const shown = ['\ufffd\ufffd', '\ufffdx\ufffd', '\\\ufffd', '\\u0000', '\u0001😀'];
+    expect((await sql.query('select odd, first from atoll_data.cart')).rows).toEqual([
+      { odd: { 'key\ufffd': shown, average: null }, first: '\ufffd' },
+    ]);
   });
 
   test('get a new default although a view of a user depends on them', async () => {

@@ -173,11 +173,11 @@ function queryOf(type: ViewedType, typesBefore: ReadonlyMap<string, ColumnType>)
     return `${expression} as ${quoted(column)},`;
   });
   const defaults = Object.fromEntries(type.fields.map(({ name, unwritten = null }) => [name, unwritten]));
-  const value = `${literal(canonicalText(defaults))}::jsonb || convert_from(entity.value, 'UTF8')::jsonb`;
+  const parsedDefaults = `(select atoll.parse_value(convert_to(${literal(canonicalText(defaults))}, 'UTF8')))`;
   return `
     select entity.id, ${columns.join(' ')} content.value
     from atoll.entity
-    cross join lateral (select ${value} as value offset 0) as content
+    cross join lateral (select ${parsedDefaults} || atoll.parse_value(entity.value) as value offset 0) as content
     where entity.type = ${literal(type.name)} and entity.value is not null`;
 }
 

@@ -3,7 +3,7 @@ import type { Json, JsonObject } from './json.js';
 /**
  * Serializes JSON canonically: no whitespace, keys sorted by UTF-16 code units, numbers and strings as in
  * ECMAScript. Equal values have equal text, so this is the form to hash, compare and sign. `-0` becomes `0`,
- * and a lone surrogate is escaped.
+ * NaN and the infinities become `null`, and a lone surrogate is escaped.
  *
  * If all keys are sorted already, `JSON.stringify` gives the same text several times faster. Encoders
  * therefore create objects with sorted keys.
@@ -31,7 +31,7 @@ function isOrdered(json: Json | undefined): boolean {
 
 function textOf(json: Json): string {
   if (typeof json === 'string') return quoted(json);
-  if (typeof json === 'number') return String(json);
+  if (typeof json === 'number') return Number.isFinite(json) ? String(json) : 'null';
   if (json === null) return 'null';
   if (typeof json === 'boolean') return json ? 'true' : 'false';
   return isArray(json) ? arrayText(json) : objectText(json);
