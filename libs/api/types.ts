@@ -328,7 +328,17 @@ export interface EntityTypeDescription {
   readonly schemaVersion: number;
   readonly consistency: string;
   /** `policy` has its name, version and options. Its `schema` is the JSON Schema of a value, or of an element of a set. */
-  readonly fields: Readonly<Record<string, { readonly policy: Json; readonly fallback: Json }>>;
+  readonly fields: Readonly<
+    Record<
+      string,
+      {
+        readonly policy: Json;
+        readonly fallback: Json;
+        /** Absent if the release in this region declares the field. Otherwise clients can only read it here. */
+        readonly declaredIn?: readonly string[] | undefined;
+      }
+    >
+  >;
   /** By name: the indexes that the responding process declares. */
   readonly indexes: Readonly<
     Record<string, { readonly by: readonly string[]; readonly orderBy: string | null }>

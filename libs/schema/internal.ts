@@ -1,2 +1,3 @@
-/** `@atoll/schema/internal`: what a region needs to load a declaration. It can change in any release. */
+/** `@atoll/schema/internal`: what a region and the command line share with this package. It can change in any release. */
 export { checkCustomPolicies, isAtoll } from './define-atoll.js';
+export { jsonExamples } from './example-values.js';

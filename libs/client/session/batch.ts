@@ -119,7 +119,7 @@ const bodyCodes: ReadonlySet<string> = new Set([
 ]);
 
 /** A region refuses a whole request that is too large or has one malformed change. Its halves are then sent one after another. */
-function isAboutBody(error: unknown): boolean {
+export function isAboutBody(error: unknown): boolean {
   return error instanceof RequestRefused && bodyCodes.has(error.code);
 }
 

@@ -1,0 +1,258 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { batchBodyBytesMax, batchChangesMax } from '@atoll/api/limits.js';
+import type {
+  BatchChange,
+  EntityTypeDescription,
+  JsonObject,
+  ListedEntity,
+  Problem,
+} from '@atoll/api/types.js';
+import { newMutationId, RequestRefused } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
+import { backoffMillis, isAboutBody, retryRead } from '@atoll/client/internal';
+import { difference, type Difference, type LeftField } from './difference.js';
+
+/** An entity and the value that it should get. */
+export interface Target {
+  readonly id: string;
+  /** See `WantedValue`. `null`: the entity should not exist. */
+  readonly value: JsonObject | null;
+  /** See `WantedValue`. */
+  readonly movesUnits: boolean;
+  /** The note of each change. */
+  readonly note: string;
+  /**
+   * Returns the reason why the entity must stay as it is, if there is one. Called after each read that shows another value than the
+   * wanted one. The changes take effect only if the entity still has the version of that read.
+   */
+  readonly findObjection: (present: ListedEntity, planned: Difference) => Promise<string | undefined>;
+}
+
+export type Outcome =
+  | {
+      readonly kind: 'created' | 'changed' | 'deleted' | 'unchanged';
+      /** These fields do not have their wanted value. */
+      readonly left: readonly LeftField[];
+    }
+  | { readonly kind: 'refused'; readonly reason: string };
+
+export interface ValueWriterOptions {
+  readonly region: RegionClient;
+  readonly type: EntityTypeDescription;
+  /** True: do not wait for the events of other regions. */
+  readonly isAlone: boolean;
+  /** How long a request is repeated while it makes no progress. */
+  readonly maxWaitMillis: number;
+}
+
+/** The work on one target. */
+interface Job {
+  readonly target: Target;
+  /** The changes that are not stored yet. Empty: the entity has to be read. */
+  changes: BatchChange[];
+  left: readonly LeftField[];
+  /** What the stored changes have done so far. */
+  effect: Exclude<Outcome['kind'], 'refused'>;
+  wasAbsent: boolean;
+  /** The fewest operations that a read has shown to be missing, and the reads since then. */
+  fewestOperations: number;
+  futileReads: number;
+  outcome?: Outcome;
+}
+
+/** With their pauses, so many reads take some seconds. */
+const futileReadsMax = 10;
+/** `findObjection` may send a request. */
+const concurrentObjectionsMax = 16;
+/** The largest bound that `Atoll-Consistency` can have. */
+const stalenessMillisMax = 9_999_999;
+
+/**
+ * Gives entities of one type their wanted values, in one region: it reads them, and sends the difference in batches.
+ *
+ * Each change has the version that it is based on as its precondition. So the work can be repeated at any time, also after a kill,
+ * and no increment counts twice. A precondition holds only in one region. Therefore each read waits until it contains all writes
+ * that any region had acknowledged when the writer was created.
+ */
+export class ValueWriter {
+  private readonly createdMillis = performance.now();
+  private session: string | undefined;
+  /** The error of the request that is being repeated, for progress reports. */
+  waitingFor: string | undefined;
+
+  constructor(private readonly options: ValueWriterOptions) {}
+
+  /**
+   * @param targets with different ids
+   * @returns one outcome for each target, in their order
+   * @throws RequestRefused, NoResponse if the region refuses all requests, or makes no progress for `maxWaitMillis`
+   */
+  async write(targets: readonly Target[]): Promise<readonly Outcome[]> {
+    const jobs = targets.map(newJob);
+    for (const batch of slices(jobs, batchChangesMax)) {
+      for (let open = batch; open.length > 0; open = open.filter(({ outcome }) => outcome === undefined)) {
+        const futileReads = Math.max(...open.map((job) => job.futileReads));
+        if (futileReads > 0) await sleep(backoffMillis(futileReads));
+        await this.inHalves(open, (some) => this.plan(some));
+        await this.sendAll(open);
+      }
+    }
+    return jobs.map(({ outcome }) => outcome as Outcome);
+  }
+
+  /** Reads the entities. Each job then has changes or an outcome. */
+  private async plan(jobs: readonly Job[]): Promise<void> {
+    const { region, type, isAlone } = this.options;
+    const ids = jobs.map(({ target }) => target.id);
+    const { entities } = await this.repeat(() => {
+      const ageMillis = Math.min(Math.ceil(performance.now() - this.createdMillis), stalenessMillisMax);
+      const consistency = isAlone ? undefined : `bounded;max=${ageMillis}ms;else=refuse`;
+      return region.readMany(type.name, ids, { session: this.session, consistency });
+    });
+    const reads = jobs.map((job, index) => ({ job, present: entities[index] as ListedEntity }));
+    for (const some of slices(reads, concurrentObjectionsMax))
+      await Promise.all(some.map(({ job, present }) => this.planChanges(job, present)));
+  }
+
+  private async planChanges(job: Job, present: ListedEntity): Promise<void> {
+    const { region, type } = this.options;
+    const { id, value, movesUnits, note, findObjection } = job.target;
+    if (present.quarantined) return refuse(job, 'an event of the entity is quarantined');
+    const planned =
+      value === null
+        ? { changes: present.value === null ? [] : [[]], left: [] }
+        : difference(type, present.value, { value, movesUnits });
+    job.left = planned.left;
+    job.wasAbsent ||= present.value === null;
+    if (planned.changes.length === 0 && planned.left.length === 0) return finish(job);
+    const objection = await this.repeat(() => findObjection(present, planned));
+    if (objection !== undefined) return refuse(job, objection);
+    if (planned.changes.length === 0) return finish(job);
+
+    const operations = planned.changes.reduce((sum, change) => sum + change.length, 0);
+    job.futileReads = operations < job.fewestOperations ? 0 : job.futileReads + 1;
+    job.fewestOperations = Math.min(operations, job.fewestOperations);
+    if (job.futileReads === futileReadsMax) return refuse(job, 'other writes keep changing the entity');
+    const { version } = present;
+    job.changes = planned.changes.map((change) => ({
+      type: type.name,
+      id,
+      ...(value === null ? { kind: 'delete' } : { operations: change, observed: version }),
+      ifMatch: version,
+      mutationId: newMutationId(region.region),
+      note,
+    }));
+  }
+
+  /** Sends the changes of each job one after another, until it has an outcome or needs another read. */
+  private async sendAll(jobs: readonly Job[]): Promise<void> {
+    for (;;) {
+      const sending = jobs.filter(({ changes }) => changes.length > 0);
+      if (sending.length === 0) return;
+      await this.inHalves(sending, (some) => this.repeat(() => this.sendNext(some)));
+    }
+  }
+
+  /**
+   * Sends the next change of each job. One that fails with a transient error, such as `overloaded`, keeps its mutation id.
+   *
+   * @throws RequestRefused with that error if all changes fail so
+   */
+  private async sendNext(jobs: readonly Job[]): Promise<void> {
+    const changes = jobs.map((job) => job.changes[0] as BatchChange);
+    // A region may close the connection instead of answering so large a request.
+    if (Buffer.byteLength(JSON.stringify({ changes })) > batchBodyBytesMax) throw new BatchTooLarge();
+    const { outcomes, session } = await this.options.region.batch(changes, { session: this.session });
+    this.session = session ?? this.session;
+    const transient: Problem[] = [];
+    for (const [index, outcome] of outcomes.entries()) {
+      const job = jobs[index] as Job;
+      if (outcome.ok) advance(job, outcome.write);
+      else if (outcome.error.retryable) transient.push(outcome.error);
+      else if (outcome.error.code === 'precondition_failed') job.changes = [];
+      else refuse(job, reasonOf(outcome.error, job));
+    }
+    if (transient.length === jobs.length) throw new RequestRefused(transient[0] as Problem);
+  }
+
+  /** A region refuses a whole request that is too large or has one malformed part. Halving finds that part. */
+  private async inHalves(jobs: readonly Job[], work: (some: readonly Job[]) => Promise<void>): Promise<void> {
+    try {
+      await work(jobs);
+    } catch (error) {
+      if (!(error instanceof BatchTooLarge) && !isAboutBody(error)) throw error;
+      const job = jobs[0] as Job;
+      if (jobs.length > 1)
+        for (const half of slices(jobs, Math.ceil(jobs.length / 2))) await this.inHalves(half, work);
+      else if (error instanceof RequestRefused) refuse(job, reasonOf(error.problem, job));
+      else refuse(job, `a value has more than ${batchBodyBytesMax} bytes`);
+    }
+  }
+
+  private async repeat<Result>(request: () => Promise<Result>): Promise<Result> {
+    const attempt = (): Promise<Result> =>
+      request().catch((error: unknown) => {
+        this.waitingFor = (error as Error).message;
+        throw error;
+      });
+    try {
+      return await retryRead(attempt, this.options.maxWaitMillis);
+    } finally {
+      this.waitingFor = undefined;
+    }
+  }
+}
+
+class BatchTooLarge extends Error {}
+
+function newJob(target: Target): Job {
+  return {
+    target,
+    changes: [],
+    left: [],
+    effect: 'unchanged',
+    wasAbsent: false,
+    fewestOperations: Infinity,
+    futileReads: 0,
+  };
+}
+
+/** Records a stored change. The next one is based on its version. */
+function advance(
+  job: Job,
+  { version, changed }: { readonly version: string; readonly changed: boolean },
+): void {
+  if (changed && job.effect === 'unchanged')
+    job.effect = job.target.value === null ? 'deleted' : job.wasAbsent ? 'created' : 'changed';
+  const [, next, ...later] = job.changes;
+  job.changes = next === undefined ? [] : [{ ...next, ifMatch: version }, ...later];
+  if (next === undefined) finish(job);
+}
+
+function finish(job: Job): void {
+  job.outcome = { kind: job.effect, left: job.left };
+}
+
+function refuse(job: Job, reason: string): void {
+  job.changes = [];
+  const isPartial = job.effect !== 'unchanged';
+  job.outcome = { kind: 'refused', reason: isPartial ? `${reason} (a part of the value is stored)` : reason };
+}
+
+/** Names the field of the operation that the problem is about. */
+function reasonOf({ detail, errors: [error] }: Problem, { changes: [change] }: Job): string {
+  const [, index] = /\/operations\/(\d+)/.exec(error?.path ?? '') ?? [];
+  const field = change?.operations?.[Number(index)]?.field;
+  if (error === undefined || field === undefined) return detail;
+  return describeLeft({ field, reason: error.detail.replace(`Field '${field}': `, '') });
+}
+
+export function describeLeft({ field, reason }: LeftField): string {
+  return `field ${JSON.stringify(field)}: ${reason}`;
+}
+
+function slices<Item>(items: readonly Item[], size: number): Item[][] {
+  return Array.from({ length: Math.ceil(items.length / size) }, (_, at) =>
+    items.slice(at * size, (at + 1) * size),
+  );
+}
