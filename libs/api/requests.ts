@@ -245,7 +245,7 @@ export const changesQuery = z
     id: entityId.optional().meta({ description: 'Only changes of this entity; needs `type`' }),
     after: z.string().min(1).max(tokenLengthMax).optional().meta({
       description:
-        'Position of a notice, or the token of a barrier, from any region: the feed resumes after it. Without it, the feed starts now',
+        'Position of a notice, or the token of a barrier, from any region: the feed resumes after it. `beginning`: it starts at the first event. Without it, the feed starts now',
     }),
   })
   .refine(({ type, id }) => id === undefined || type !== undefined, {

@@ -8,7 +8,7 @@ export interface FeedQuery {
   readonly type?: string | undefined;
   /** Only changes of this entity; needs `type`. */
   readonly id?: string | undefined;
-  /** Position of the last processed notice, a session token, or the token of a barrier, from any region. Absent: the feed starts now. */
+  /** Position of the last processed notice, a session token, or the token of a barrier, from any region; or `beginning`. Absent: the feed starts now. */
   readonly after?: string | undefined;
 }
 

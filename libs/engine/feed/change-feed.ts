@@ -3,7 +3,7 @@ import { emptyVector, includes, seqOf, type VersionVector } from '@atoll/core/cl
 import { isLogEntity } from '@atoll/core/consensus/records.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { missingDependency } from '@atoll/core/sessions/dependencies.js';
-import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
+import { emptySession, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import type { WorkQueue } from '../executor/work-queue.js';
@@ -28,6 +28,9 @@ export interface ChangeFeedParts {
   readonly reader: Reader;
   readonly followed: FeedEventCache;
 }
+
+/** The position before the first event. */
+const beginning = 'beginning';
 
 /** Events read at once from one stream. */
 const stepEventsMax = 200;
@@ -65,6 +68,8 @@ export class ChangeFeed {
   private readonly delivered = new Map<number, Map<Actor, number>>();
   /** The skipped events, by shard, actor and sequence number. Those of an actor are in order. */
   private readonly skipped = new Map<number, Map<Actor, Map<number, PendingChange>>>();
+  /** The start position, in the shards for which `rewind` has not run yet. */
+  private readonly uncheckedStart = new Map<number, VersionVector>();
   private skippedBytes = 0;
   private stopped = false;
   private readonly start = Promise.withResolvers<string>();
@@ -88,7 +93,7 @@ export class ChangeFeed {
   /**
    * Runs until `stop` is called.
    *
-   * @param after position to resume from; absent: only new changes
+   * @param after position to resume from, or `beginning`; absent: only new changes
    * @throws OperatingError invalid_session if the position was not issued by this system
    */
   async run(after: string | undefined): Promise<void> {
@@ -108,9 +113,10 @@ export class ChangeFeed {
 
   private async follow(after: string | undefined): Promise<void> {
     await this.parts.cursors.readOthers(0);
-    const from: SessionCursors =
-      after === undefined ? this.parts.cursors.all('applied') : this.parts.sessions.readPosition(after);
-    for (const [shard, vector] of from) this.delivered.set(shard, new Map(vector));
+    for (const [shard, vector] of this.cursorsAt(after)) {
+      this.delivered.set(shard, new Map(vector));
+      this.uncheckedStart.set(shard, vector);
+    }
     this.start.resolve(this.position());
     while (!this.stopped) {
       const hasDelivered = await this.deliverAll();
@@ -118,6 +124,11 @@ export class ChangeFeed {
       await this.context.progress.next(this.context.timing.feedPollMillis);
       await this.parts.cursors.readOthers(0);
     }
+  }
+
+  private cursorsAt(position: string | undefined): SessionCursors {
+    if (position === undefined) return this.parts.cursors.all('applied');
+    return position === beginning ? emptySession : this.parts.sessions.readPosition(position);
   }
 
   /** Delivers the next changes of all shards. Returns false if there were none. */
@@ -137,6 +148,7 @@ export class ChangeFeed {
     const stored = this.parts.cursors.vector(shard, 'stored');
     const behind = [...stored].filter(([actor, seq]) => seq > this.deliveredSeq(shard, actor));
     if (behind.length === 0 && !this.skipped.has(shard)) return false;
+    const applied = this.uncheckedStart.has(shard) && this.parts.cursors.vector(shard, 'applied');
     const view = new UnappliedView(this.context.log, this.parts.workQueue);
     const unapplied = await view.of(shard);
     let hasDelivered = await this.deliverApplied(shard, view);
@@ -146,6 +158,7 @@ export class ChangeFeed {
       for (const { event } of await this.eventsOf(shard, actor, { from, to })) {
         if (this.stopped) return true;
         const isApplied = !unapplied.has(dotKey(event.dot)) && this.knowsTypeOf(event);
+        if (applied && (!isApplied || this.passesFilter(event)) && this.rewind(shard, applied)) return true;
         if (isApplied && !(await this.areDependenciesDelivered(event, view))) break;
         if (!isApplied && this.parts.followed.skippedBytes >= this.context.limits.feedSkippedBytesMax) break;
         const change = pendingChange(event);
@@ -157,6 +170,26 @@ export class ChangeFeed {
       }
     }
     return hasDelivered;
+  }
+
+  /**
+   * Moves the feed back to what this region has applied, if its start position is ahead of that. Runs before the first event of a
+   * shard is delivered or skipped. Otherwise a notice could have a value that lacks a change within the position, and no later
+   * notice would correct it.
+   *
+   * @returns whether the feed has moved
+   */
+  private rewind(shard: number, applied: VersionVector): boolean {
+    const start = this.uncheckedStart.get(shard) ?? emptyVector;
+    this.uncheckedStart.delete(shard);
+    const ahead = [...start].filter(([actor, seq]) => seq > seqOf(applied, actor));
+    for (const [actor] of ahead) this.delivered.get(shard)?.set(actor, seqOf(applied, actor));
+    return ahead.length > 0;
+  }
+
+  private passesFilter({ entity }: Pick<Event, 'entity'>): boolean {
+    const { type = entity.type, id = entity.id } = this.filter;
+    return entity.type === type && entity.id === id;
   }
 
   private async eventsOf(shard: number, actor: Actor, range: SeqRange): Promise<readonly StoredEvent[]> {
@@ -224,8 +257,7 @@ export class ChangeFeed {
    * @throws LogUnavailable
    */
   private async valueAfter(shard: number, event: PendingChange): Promise<CommittedValue | undefined> {
-    const { type = event.entity.type, id = event.entity.id } = this.filter;
-    if (event.entity.type !== type || event.entity.id !== id) return undefined;
+    if (!this.passesFilter(event)) return undefined;
     const after = await this.parts.reader.committedValue(event.entity);
     return after && !(await this.isDiscarded(shard, event, after.seen)) ? after : undefined;
   }
