@@ -24,6 +24,11 @@ export interface AtollOptions {
 export interface AtollClient<D = unknown> {
   /** Start one for each request or person. */
   session(options?: SessionOptions): Session<D>;
+  /**
+   * A token for everything that the nearest serving region has stored. As the `token` of a session, reads in every region wait
+   * for all of it. As `after` of `follow`, it is the position "now".
+   */
+  barrier(): Promise<string>;
   /** Whether any region serves. */
   isReady(): Promise<boolean>;
   close(): void;
@@ -62,6 +67,7 @@ export function combineRegions<D>(
   const failover = new Failover(byDistance, { connectMillis, timeoutMillis });
   return {
     session: (options) => createSession<D>(failover, options),
+    barrier: () => failover.call((region, signal) => region.barrier({ signal })),
     async isReady() {
       const ready = await Promise.all(byDistance.map((region) => failover.check(region)));
       return ready.includes(true);

@@ -87,7 +87,7 @@ export interface RegionClient {
   resolve(id: string, change: Change, options: WriteOptions): Promise<WriteResult>;
   writeStatus(mutationId: string, options?: CallOptions): Promise<WriteStatus>;
   /** A token that covers everything the region has stored. */
-  barrier(): Promise<string>;
+  barrier(options?: Pick<CallOptions, 'signal'>): Promise<string>;
   /** Waits until the region has applied everything that the token covers. */
   awaitBarrier(token: string, maxWaitMillis: number): Promise<BarrierState>;
   /** Resolves when the feed has started. */
@@ -150,8 +150,9 @@ export function createRegionClient({
     ...writes(json),
     ...conflictCalls(json, get),
     types: async () => (await get<{ readonly types: readonly EntityTypeDescription[] }>('/v1/types')).types,
-    async barrier() {
-      return (await json<{ readonly token: string }>({ method: 'POST', path: '/v1/barriers' })).token;
+    async barrier(options = {}) {
+      return (await json<{ readonly token: string }>({ method: 'POST', path: '/v1/barriers', options }))
+        .token;
     },
     awaitBarrier: (barrier, maxWaitMillis) =>
       get<BarrierState>(`/v1/barriers/${encodeURIComponent(barrier)}`, { maxWaitMillis }),

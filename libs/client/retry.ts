@@ -76,8 +76,8 @@ export function classifyFailure(error: unknown): {
 }
 
 /** Exponential backoff. Half of the pause is random, so that clients do not retry in step. */
-export function backoffMillis(tries: number): number {
-  const whole = Math.min(pauseMillisMax, pauseMillisFirst * 2 ** (tries - 1));
+export function backoffMillis(tries: number, millisMax = pauseMillisMax): number {
+  const whole = Math.min(millisMax, pauseMillisFirst * 2 ** (tries - 1));
   return whole / 2 + (Math.random() * whole) / 2;
 }
 

@@ -38,6 +38,11 @@ type DeleteOptions = Omit<Conditions, 'basedOn'> & WaitOptions;
 type ResolveOptions = Pick<Conditions, 'basedOn'> & WaitOptions & Note;
 type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
 
+interface FollowOptions {
+  /** The `position` of a change, a barrier, or `beginning` for all changes since the first. Default: what the session has seen. */
+  readonly after?: string | undefined;
+}
+
 /** A change that was applied, by whichever region made it. `value` is the latest one and may contain later changes. */
 export interface Changed<E> {
   readonly id: string;
@@ -71,7 +76,7 @@ export interface EntityApi<E> {
    * Follows the changes of one entity or of the whole type, from what the session has seen; in a new session, from now. It
    * continues in another region without a gap when a region fails. A change can come more than once.
    */
-  follow(id?: string): AsyncIterableIterator<Changed<E>>;
+  follow(id?: string, options?: FollowOptions): AsyncIterableIterator<Changed<E>>;
   /**
    * A page of the events of an entity, newest first. Each region has its own order, so all pages come from the region of the first.
    *
@@ -159,9 +164,9 @@ export class Entities<E> implements EntityApi<E> {
     return this.write({ ...options, type: this.type, id, delete: true });
   }
 
-  follow(id?: string): AsyncIterableIterator<Changed<E>> {
+  follow(id?: string, { after }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
     const { failover, tokens } = this.context;
-    const query = { type: this.type, id, after: tokens.all };
+    const query = { type: this.type, id, after: after ?? tokens.all };
     return followChanges(failover, query, (notice: Notice) => ({
       id: notice.id,
       value: notice.value as EntityValue<E> | null,

@@ -1,0 +1,189 @@
+import 'reflect-metadata';
+import { Module, type INestApplicationContext } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { Changed } from '@atoll/client';
+import { AtollModule, OnChange, type OnChangeOptions, type PositionStore } from '@atoll/nestjs';
+import { apiDeclaration } from './declaration.js';
+import { useTwoRegions } from './two-regions.js';
+
+type Change = Changed<(typeof apiDeclaration)['entities']['cart']>;
+type Handler = OnChangeOptions & { readonly call: (change: Change) => unknown };
+
+const { servers, doors, client, everywhere } = useTwoRegions(apiDeclaration);
+const patience = { timeout: 20_000 };
+/** A slow response on a busy machine must not cause a failover, which repeats changes. */
+const connectMillis = 30_000;
+const near = (region: 'us' | 'eu' = 'us') => client(region, { connectMillis });
+
+const saved = new Map<string, string>();
+const store: PositionStore = { load: (key) => saved.get(key), save: (key, text) => saved.set(key, text) };
+const logged: string[] = [];
+const logger = { log: () => undefined, warn: () => undefined, error: (line: string) => logged.push(line) };
+const services = new Set<INestApplicationContext>();
+
+beforeEach(() => everywhere((session) => session.cart.list({ limit: 1 })));
+afterEach(async () => {
+  await Promise.all([...services].map(stop));
+  saved.clear();
+  logged.length = 0;
+});
+
+/** A service beside us, with one method per handler. */
+async function start(handlers: readonly Handler[], options: object = { positions: store }) {
+  class Search {}
+  for (const [place, { call, ...subscription }] of handlers.entries()) {
+    const descriptor = { value: (change: Change) => call(change) };
+    Object.defineProperty(Search.prototype, `update${place}`, descriptor);
+    OnChange('cart', subscription)(Search.prototype, `update${place}`, descriptor);
+  }
+  const regions = { us: doors.us.url, eu: doors.eu.url };
+  class SearchModule {}
+  Module({
+    imports: [
+      AtollModule.forRoot({ nearest: 'us', regions, connectMillis, person: () => 'anybody', ...options }),
+    ],
+    providers: [Search, { provide: 'alias', useExisting: Search }],
+  })(SearchModule);
+  const service = await NestFactory.createApplicationContext(SearchModule, { logger, abortOnError: false });
+  services.add(service);
+  return service;
+}
+
+async function stop(service: INestApplicationContext): Promise<void> {
+  services.delete(service);
+  await service.close();
+}
+
+/** Keeps the views of each cart, as a search index would. */
+function searchIndex(options: OnChangeOptions) {
+  const views = new Map<string, number>();
+  const calls: string[] = [];
+  const call = ({ id, value }: Change): void => {
+    calls.push(id);
+    if (value === null) views.delete(id);
+    else views.set(id, value.views);
+  };
+  return { ...options, views, calls, call };
+}
+
+const view = (id: string, by = 1, region: 'us' | 'eu' = 'us') =>
+  near(region).session().cart.change(id, { field: 'views', op: 'increment', by });
+
+describe('@OnChange', { timeout: 60_000 }, () => {
+  it('continues after a restart, also if no change came before it', async () => {
+    await view('earlier');
+    const index = searchIndex({ name: 'search' });
+    await stop(await start([index]));
+    await view('first');
+    const second = await start([index]);
+    await expect.poll(() => index.calls, patience).toContain('first');
+    await stop(second);
+    await view('second');
+    await start([index]);
+    await expect.poll(() => index.calls, patience).toContain('second');
+    expect(index.calls).toEqual(['first', 'second']);
+    expect([...saved.keys()]).toEqual(['cart/search']);
+  });
+
+  it('fills an index from the beginning, and does that once', async () => {
+    await view('old', 3);
+    await view('gone');
+    await near().session().cart.delete('gone');
+    const { entities } = await near().session().cart.list();
+    const index = searchIndex({ name: 'search', from: 'beginning' });
+    const first = await start([index]);
+    await expect.poll(() => index.calls.filter((id) => id === 'gone'), patience).toHaveLength(2);
+    const all = new Map(entities.map(({ id, value }) => [id, value.views]));
+    await expect.poll(() => index.views, patience).toEqual(all);
+    await stop(first);
+    await start([index]);
+    await view('old');
+    await expect.poll(() => index.views.get('old'), patience).toBe(4);
+    await view('gone');
+    await expect.poll(() => index.views.get('gone'), patience).toBe(1);
+    expect(index.calls.filter((id) => id === 'gone')).toHaveLength(3);
+  });
+
+  it('repeats a failed call before later changes, while other handlers continue', async () => {
+    const [index, other] = [searchIndex({ name: 'search' }), searchIndex({ name: 'other' })];
+    let isDown = true;
+    const attempts = new Set<string>();
+    const call = (change: Change): void => {
+      attempts.add(change.id);
+      if (isDown) throw new Error('the search engine is down');
+      index.call(change);
+    };
+    await start([{ ...index, call }, other]);
+    await view('failing');
+    await expect.poll(() => logged.length, patience).toBeGreaterThan(1);
+    await view('later');
+    await expect.poll(() => other.calls, patience).toEqual(['failing', 'later']);
+    expect([...attempts]).toEqual(['failing']);
+    isDown = false;
+    await expect.poll(() => index.calls, patience).toEqual(['failing', 'later']);
+    expect(logged[1]).toBe(
+      'Search.update0 failed for cart/failing (attempt 2): Error: the search engine is down',
+    );
+  });
+
+  it('stops to repeat at shutdown, and gets the change after the next start', async () => {
+    const failing = await start([{ name: 'search', call: () => Promise.reject(new Error('down')) }]);
+    await view('unhandled');
+    await expect.poll(() => logged, patience).not.toEqual([]);
+    await stop(failing);
+    const index = searchIndex({ name: 'search' });
+    await start([index]);
+    await expect.poll(() => index.calls, patience).toEqual(['unhandled']);
+  });
+
+  it('repeats calls of a store that fails, without calling the handler again', async () => {
+    let calls = 0;
+    const twoOfThreeFail = <T>(work: () => T): T => {
+      calls += 1;
+      if (calls % 3 !== 0) throw new Error('the store is down');
+      return work();
+    };
+    const before = await near().barrier();
+    saved.set('cart/search', before);
+    await view('stored');
+    const positions: PositionStore = {
+      load: async (key) => twoOfThreeFail(() => store.load(key)),
+      save: async (key, text) => twoOfThreeFail(() => store.save(key, text)),
+    };
+    const index = searchIndex({ name: 'search' });
+    await start([index], { positions });
+    await expect.poll(() => saved.get('cart/search'), patience).not.toBe(before);
+    expect({ calls: index.calls, errors: logged.length }).toEqual({ calls: ['stored'], errors: 4 });
+  });
+
+  it('ends with the latest value after a failover to a region that is behind', async () => {
+    const index = searchIndex({ name: 'search' });
+    await start([index]);
+    servers.cut();
+    await view('split', 1, 'us');
+    await expect.poll(() => index.views.get('split'), patience).toBe(1);
+    await doors.us.close();
+    await view('split', 10, 'eu');
+    await expect.poll(() => index.views.get('split'), patience).toBe(10);
+    servers.heal();
+    await expect.poll(() => index.views.get('split'), patience).toBe(11);
+  });
+
+  it('needs no store without a name, and gets the first change after the start', async () => {
+    const [one, two] = [searchIndex({}), searchIndex({})];
+    await start([one, two], {});
+    await view('at-once');
+    await expect.poll(() => [one.calls, two.calls], patience).toEqual([['at-once'], ['at-once']]);
+  });
+
+  it('refuses a name without a store, and a name that is used twice', async () => {
+    const index = searchIndex({ name: 'search' });
+    await expect(start([index], {})).rejects.toThrow(
+      'Search.update0 has the name "search", so AtollModule needs the option "positions"',
+    );
+    await expect(start([index, index])).rejects.toThrow(
+      'Search.update0 and Search.update1 would share the position cart/search',
+    );
+  });
+});
