@@ -227,6 +227,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning: 'This region has no conflict with this id. It may not have arrived yet, or it was withdrawn.',
     whatToDo: 'List the conflicts of the entity, in this region or in the one that showed the conflict.',
   },
+  event_not_found: {
+    httpStatus: 404,
+    grpcStatus: 'NOT_FOUND',
+    title: 'No such event',
+    meaning:
+      '`before` names no event of this entity that this region has applied. It may not have arrived yet, or it was discarded.',
+    whatToDo:
+      'Take the `dot` from the history of the entity. Send the session token of the write, so that the region waits for it.',
+  },
   page_of_other_region: {
     httpStatus: 421,
     grpcStatus: 'FAILED_PRECONDITION',

@@ -1,6 +1,12 @@
 import { z } from 'zod';
+import { parseDot } from '@atoll/core/clocks/dot.js';
 import { entityIdLengthMax, typeNameLengthMax } from '@atoll/core/events/event-codec.js';
-import { fieldNameLengthMax, groupSizeMax, noteLengthMax } from '@atoll/core/events/event.js';
+import {
+  callerLengthMax,
+  fieldNameLengthMax,
+  groupSizeMax,
+  noteLengthMax,
+} from '@atoll/core/events/event.js';
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import { versionLengthMax } from './etag.js';
@@ -209,6 +215,44 @@ export const historyQuery = z.strictObject({
   limit,
 });
 export type HistoryQuery = z.output<typeof historyQuery>;
+/** A time with its zone, because client and region may be in different ones. */
+const time = z.iso
+  .datetime({
+    offset: true,
+    error: 'It must be a time with a zone, such as 2026-03-01T14:30:00Z. In a URL, write + as %2B.',
+  })
+  .meta({ example: '2026-03-01T14:30:00Z' });
+export const pastQuery = z
+  .strictObject({
+    at: time.optional().meta({ description: 'After the applied events with a timestamp up to this time' }),
+    before: text(256)
+      .refine((dot) => parseDot(dot) !== undefined, 'It must be the `dot` of an event, such as eu~3k2:7:42.')
+      .optional()
+      .meta({ description: 'The `dot` of an event of the entity: after the events that this one had seen' }),
+  })
+  .refine(({ at, before }) => (at === undefined) !== (before === undefined), {
+    message: 'Give either at or before.',
+    path: ['at'],
+  });
+export type PastQuery = z.output<typeof pastQuery>;
+export const changedRequest = z
+  .strictObject({
+    since: time.meta({ description: 'The first moment of the period' }),
+    until: time.optional().meta({ description: 'Its last moment. Default: no end' }),
+    caller: text(callerLengthMax).min(1).optional().meta({
+      description:
+        'Name of an access token. Default: for each entity, the one that changed it first in the period',
+    }),
+    id: entityId.optional().meta({ description: 'Only this entity' }),
+    after: entityId.optional().meta({ description: '`next` of the previous page, from any region' }),
+    limit,
+  })
+  .refine(({ since, until }) => until === undefined || !(Date.parse(until) < Date.parse(since)), {
+    message: 'until must not be before since.',
+    path: ['until'],
+  })
+  .meta({ id: 'ChangedRequest' });
+export type ChangedRequest = z.output<typeof changedRequest>;
 const conflictDecision = z.enum(['person', 'rule']);
 export type ConflictDecision = z.output<typeof conflictDecision>;
 export const conflictsQuery = z

@@ -200,6 +200,45 @@ export const history = z
   .meta({ id: 'History', description: 'Events of the entity, newest first' });
 export type HistoryResponse = z.output<typeof history>;
 
+const changeStamp = z
+  .strictObject({ dot, time, caller: z.string().meta({ description: 'Name of the access token' }) })
+  .meta({ id: 'ChangeStamp' });
+
+export const changedEntities = z
+  .strictObject({
+    entities: z.array(
+      listed
+        .pick({ type: true, id: true, value: true, version: true })
+        .extend({
+          first: changeStamp
+            .nullable()
+            .meta({ description: 'The first change in the period; null with `error`' }),
+          deleted: z
+            .boolean()
+            .meta({ description: 'The caller of `first` deleted the entity in the period' }),
+          earlier: z.record(z.string(), json).nullable().meta({
+            description: 'The value before `first`; null if the entity did not exist, and with `error`',
+          }),
+          later: changeStamp.nullable().meta({
+            description:
+              'The last change by another caller after `first`, or by any caller after the period. Changes of `atoll undo` do not count',
+          }),
+          error: z
+            .string()
+            .nullable()
+            .meta({ description: 'Why the history of the entity could not be read' }),
+        })
+        .meta({ id: 'ChangedInPeriod' }),
+    ),
+    next: z.string().nullable().meta({ description: '`after` of the next page; null after the last page' }),
+    region,
+  })
+  .meta({
+    id: 'ChangedEntities',
+    description: 'In id order. A page can be empty although further ones follow',
+  });
+export type ChangedEntitiesResponse = z.output<typeof changedEntities>;
+
 const side = z
   .strictObject({
     dot,

@@ -19,6 +19,9 @@ describe('the types of the client', () => {
     expectTypeOf<responses.TransactionResponse>().toExtend<types.TransactionResult>();
     expectTypeOf<keyof types.HistoryEntry>().toExtend<keyof responses.HistoryResponse['entries'][number]>();
     expectTypeOf<keyof types.HistoryPage>().toExtend<keyof responses.HistoryResponse>();
+    expectTypeOf<keyof types.ChangedInPeriod>().toExtend<
+      keyof responses.ChangedEntitiesResponse['entities'][number]
+    >();
     expectTypeOf<keyof types.Conflict>().toExtend<keyof responses.ConflictResponse>();
     expectTypeOf<keyof types.ConflictPage>().toExtend<keyof Response<'conflicts'>>();
     expectTypeOf<Response<'writeStatus'>>().toExtend<types.WriteStatus>();
@@ -35,6 +38,7 @@ describe('the types of the client', () => {
     expectTypeOf<keyof types.TransactionChange>().toExtend<keyof requests.TransactionChange>();
     expectTypeOf<keyof types.Change>().toExtend<keyof requests.ChangeRequest>();
     expectTypeOf<keyof types.EntityQuery>().toExtend<keyof requests.QueryRequest>();
+    expectTypeOf<keyof types.ChangedQuery>().toExtend<keyof requests.ChangedRequest>();
     expectTypeOf<keyof types.ConflictQuery>().toExtend<keyof z.input<typeof requests.conflictsQuery>>();
   });
 });

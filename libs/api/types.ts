@@ -217,6 +217,54 @@ export interface HistoryPage extends EntityRef {
   readonly next: string | null;
 }
 
+/**
+ * `at`: after the applied events with a timestamp up to this time, such as `2026-03-01T14:30:00Z`. `before`: after the events that
+ * the event with this `dot` had seen.
+ */
+export type Moment =
+  { readonly at: string; readonly before?: never } | { readonly before: string; readonly at?: never };
+
+/** Selects changes. Times have a zone, such as `2026-03-01T14:30:00Z`, and belong to the period. */
+export interface ChangedQuery {
+  readonly since: string;
+  readonly until?: string | undefined;
+  /** Name of an access token. Default: for each entity, the one that changed it first in the period. */
+  readonly caller?: string | undefined;
+  readonly id?: string | undefined;
+  readonly after?: string | undefined;
+  readonly limit?: number | undefined;
+}
+
+export interface ChangeStamp {
+  readonly dot: string;
+  readonly time: HybridTime;
+  readonly caller: string;
+}
+
+/** An entity that was changed or deleted in a period. */
+export interface ChangedInPeriod extends EntityRef {
+  /** The present value; `null` if the entity does not exist. */
+  readonly value: JsonObject | null;
+  readonly version: string;
+  /** The first change in the period; `null` with `error`. */
+  readonly first: ChangeStamp | null;
+  /** True if the caller of `first` deleted the entity in the period. */
+  readonly deleted: boolean;
+  /** The value before `first`; `null` if the entity did not exist, and with `error`. */
+  readonly earlier: JsonObject | null;
+  /** The last change by another caller after `first`, or by any caller after the period. Changes of `atoll undo` do not count. */
+  readonly later: ChangeStamp | null;
+  /** Why the history of the entity could not be read. */
+  readonly error: string | null;
+}
+
+export interface ChangedPage {
+  /** In id order. There can be none although further pages follow. */
+  readonly entities: readonly ChangedInPeriod[];
+  /** `after` of the next page; `null` after the last page. */
+  readonly next: string | null;
+}
+
 /** One of the two changes of a conflict. */
 export interface ConflictSide {
   readonly dot: string;

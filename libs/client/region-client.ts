@@ -7,6 +7,8 @@ import type {
   BatchChange,
   BatchResult,
   Change,
+  ChangedPage,
+  ChangedQuery,
   Conflict,
   ConflictCount,
   ConflictPage,
@@ -17,6 +19,7 @@ import type {
   EntityRef,
   EntityTypeDescription,
   HistoryPage,
+  Moment,
   Problem,
   QueryPage,
   TransactionChange,
@@ -76,6 +79,14 @@ export interface RegionClient {
     changes: readonly TransactionChange[],
     options: Omit<WriteOptions, 'ifMatch' | 'ifNoneMatch'> & { readonly note?: string | undefined },
   ): Promise<TransactionResult>;
+  /** The entity as it was. `value` is `null` if it did not exist then. */
+  readPast(entity: EntityRef, moment: Moment, options?: CallOptions): Promise<EntityRead>;
+  /** Entities that were changed or deleted in a period, with their earlier values. */
+  listChanged(
+    type: string,
+    query: ChangedQuery,
+    options?: Pick<CallOptions, 'maxWaitMillis' | 'signal'>,
+  ): Promise<ChangedPage>;
   /** Newest first. */
   history(entity: EntityRef, page: PageQuery, options?: Pick<CallOptions, 'signal'>): Promise<HistoryPage>;
   /** The declared entity types. */
@@ -186,16 +197,26 @@ function entityPath({ type, id }: EntityRef): string {
 function reads(
   json: JsonCall,
   get: JsonGet,
-): Pick<RegionClient, 'read' | 'readMany' | 'list' | 'query' | 'history' | 'writeStatus'> {
+): Pick<
+  RegionClient,
+  'read' | 'readPast' | 'listChanged' | 'readMany' | 'list' | 'query' | 'history' | 'writeStatus'
+> {
+  const readAt = async (path: string, entity: EntityRef, options?: CallOptions): Promise<EntityRead> => {
+    try {
+      return await get<EntityRead>(path, options);
+    } catch (error) {
+      if (error instanceof RequestRefused && error.code === 'not_found')
+        return missing(entity, error.problem);
+      throw error;
+    }
+  };
   return {
-    async read(entity, options) {
-      try {
-        return await get<EntityRead>(entityPath(entity), options);
-      } catch (error) {
-        if (error instanceof RequestRefused && error.code === 'not_found')
-          return missing(entity, error.problem);
-        throw error;
-      }
+    read: (entity, options) => readAt(entityPath(entity), entity, options),
+    readPast: (entity, moment, options) =>
+      readAt(`${entityPath(entity)}/past?${queryOf({ ...moment })}`, entity, options),
+    listChanged(type, query, options) {
+      const path = `/v1/entities/${encodeURIComponent(type)}/changed`;
+      return json<ChangedPage>({ method: 'POST', path, body: query, ...(options ? { options } : {}) });
     },
     readMany(type, ids, options) {
       const path = `/v1/entities/${encodeURIComponent(type)}/get`;

@@ -28,6 +28,7 @@ export const errorCodes = [
   'too_deep',
   'not_found',
   'conflict_not_found',
+  'event_not_found',
   'page_of_other_region',
   'write_not_found',
   'barrier_not_found',

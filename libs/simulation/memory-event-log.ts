@@ -344,12 +344,18 @@ export class MemoryEventLog implements EventLog {
     };
   }
 
-  async listStates(type: string, after: string | undefined, limit: number): Promise<readonly StateRow[]> {
-    return [...this.database.entities.values()]
+  async listStates(
+    type: string,
+    after: string | undefined,
+    limit: number,
+    bytesMax = Infinity,
+  ): Promise<readonly StateRow[]> {
+    const page = [...this.database.entities.values()]
       .filter(({ entity }) => entity.type === type && compareBytes(entity.id, after ?? '') > 0)
       .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
       .slice(0, limit)
       .map(({ entity, shard, state }) => ({ entity, shard, state }));
+    return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
   }
 
   async discarded(query: {

@@ -1,13 +1,7 @@
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import { AtollError, newMutationId, NoResponse, RequestRefused } from '@atoll/client';
-import type { CallOptions, RegionClient, WriteOptions } from '@atoll/client/admin';
-import type {
-  EntityRead,
-  EntityRef,
-  EntityTypeDescription,
-  HistoryEntry,
-  WriteResult,
-} from '@atoll/api/types.js';
+import type { RegionClient, WriteOptions } from '@atoll/client/admin';
+import type { EntityRead, EntityTypeDescription, HistoryEntry, WriteResult } from '@atoll/api/types.js';
 import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import {
@@ -17,7 +11,7 @@ import {
   connectRegions,
   type EndpointFlags,
 } from './endpoints.js';
-import { readCount, type Invocation } from './invocation.js';
+import { readCount, readTime, type Invocation } from './invocation.js';
 import { addOperations, readOperations, type OperationFlags } from './operations.js';
 
 interface GetFlags extends EndpointFlags {
@@ -25,6 +19,8 @@ interface GetFlags extends EndpointFlags {
   readonly consistency?: string;
   readonly maxWait?: number;
   readonly everywhere?: boolean;
+  readonly at?: string;
+  readonly before?: string;
 }
 
 interface ChangeFlags extends EndpointFlags, OperationFlags {
@@ -147,26 +143,31 @@ function addGet(command: Command, invocation: Invocation): void {
     )
     .option(...maxWaitOption)
     .option('--everywhere', 'read in every region')
+    .option('--at <time>', 'the entity as it was at this time, such as 2026-03-01T14:30Z', readTime)
+    .addOption(
+      new Option('--before <dot>', 'the entity as it was before this event of its history').conflicts('at'),
+    )
     .action((type: string, id: string, flags: GetFlags) =>
       invocation.run(async (output) => {
         const regions = await connectRegions(flags);
-        const { session, consistency, maxWait } = flags;
+        const { session, consistency, maxWait, at, before } = flags;
         const options = {
           ...(session === undefined ? {} : { session }),
           ...(consistency === undefined ? {} : { consistency }),
           ...(maxWait === undefined ? {} : { maxWaitMillis: maxWait }),
         };
+        const moment = at !== undefined ? { at } : before !== undefined ? { before } : undefined;
+        const readIn = (region: RegionClient): Promise<EntityRead> =>
+          moment ? region.readPast({ type, id }, moment, options) : region.read({ type, id }, options);
         if (flags.everywhere === true) {
-          const reads = await Promise.all(
-            regions.map((region) => readOrReport(region, { type, id }, options)),
-          );
+          const reads = await Promise.all(regions.map((region) => readOrReport(region, readIn)));
           output.answer(reads, () => showReads(reads, output));
           if (reads.some((read) => 'error' in read)) return exitCodes.unreachable;
           return reads.some((read) => 'value' in read && read.value !== null)
             ? exitCodes.ok
             : exitCodes.refused;
         }
-        const read = await chooseRegion(regions, flags.region).read({ type, id }, options);
+        const read = await readIn(chooseRegion(regions, flags.region));
         output.answer(read, () => showReads([read], output));
         return read.value === null ? exitCodes.refused : exitCodes.ok;
       }),
@@ -227,11 +228,10 @@ interface FailedRead {
 /** A region that does not respond, or whose database does not, becomes a result, so that the others are still shown. */
 async function readOrReport(
   region: RegionClient,
-  entity: EntityRef,
-  options: CallOptions,
+  read: (region: RegionClient) => Promise<EntityRead>,
 ): Promise<EntityRead | FailedRead> {
   try {
-    return await region.read(entity, options);
+    return await read(region);
   } catch (error) {
     const isUnavailable =
       error instanceof NoResponse || (error instanceof RequestRefused && error.code === 'unavailable');

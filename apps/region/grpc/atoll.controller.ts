@@ -155,6 +155,32 @@ export class AtollGrpcController {
   }
 
   @GrpcMethod('Atoll')
+  getPastEntity({ type, id, ...moment }: EntityRequest, metadata: Metadata, call: GrpcCall) {
+    return this.calls.unary(metadata, call, async (context) => {
+      const query = validate(requests.pastQuery, moment, '/query');
+      const { body, ...rest } = await this.api.getPast(context, entityOf({ type, id }), query);
+      return { ...rest, body: entityMessage(body) };
+    });
+  }
+
+  @GrpcMethod('Atoll')
+  listChangedEntities({ type, ...query }: { readonly type: string }, metadata: Metadata, call: GrpcCall) {
+    return this.calls.unary(metadata, call, async (context) => {
+      const { body } = await this.api.listChanged(
+        context,
+        typeOf(type),
+        validate(requests.changedRequest, query),
+      );
+      const entities = body.entities.map(({ value, earlier, ...entity }) => ({
+        ...entity,
+        valueJson: JSON.stringify(value),
+        earlierJson: JSON.stringify(earlier),
+      }));
+      return { body: { ...body, entities } };
+    });
+  }
+
+  @GrpcMethod('Atoll')
   getHistory(
     { type, id, ...page }: EntityRequest & { readonly limit?: number; readonly after?: string },
     metadata: Metadata,

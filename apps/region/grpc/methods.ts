@@ -1,7 +1,7 @@
 import type { Role } from '../config/settings.js';
 
 /** Methods that support consistency levels. */
-export const levelMethods: ReadonlySet<string> = new Set(['GetEntity', 'GetEntities']);
+export const levelMethods: ReadonlySet<string> = new Set(['GetEntity', 'GetEntities', 'GetPastEntity']);
 /** Methods that write, and support acknowledgements. */
 export const writeMethods: ReadonlySet<string> = new Set([
   'ChangeEntity',
@@ -22,6 +22,8 @@ export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, Clie
   ['GetEntity', 'read'],
   ['ListEntities', 'read'],
   ['GetEntities', 'read'],
+  ['GetPastEntity', 'read'],
+  ['ListChangedEntities', 'read'],
   ['GetHistory', 'read'],
   ['ListConflicts', 'read'],
   ['SummarizeConflicts', 'read'],

@@ -3,11 +3,13 @@ import type { z } from 'zod';
 import * as responses from '@atoll/api/responses.js';
 import type { RequestContext } from '../operations/request-context.js';
 import {
+  changedRequest,
   changeRequest,
   entityId,
   getManyRequest,
   historyQuery,
   listQuery,
+  pastQuery,
   patchRequest,
   typeName,
 } from '@atoll/api/requests.js';
@@ -94,6 +96,24 @@ export class EntitiesController {
     return this.api.getMany(request, type, body.ids);
   }
 
+  @Post('changed')
+  @Operation({
+    name: 'ListChangedEntities',
+    summary:
+      'List the entities of a type that were changed or deleted in a period, with their earlier values, from local data',
+    role: 'read',
+    response: responses.changedEntities,
+    headers: ['Atoll-Max-Wait'],
+    errors: ['unknown_type'],
+  })
+  listChanged(
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @ValidBody(changedRequest) query: z.output<typeof changedRequest>,
+  ) {
+    return this.api.listChanged(request, type, query);
+  }
+
   @Get(':id')
   @Operation({
     name: 'GetEntity',
@@ -154,6 +174,26 @@ export class EntitiesController {
   })
   remove(@ValidHeaders() request: RequestContext, @PathType() type: string, @PathId() id: string) {
     return this.api.remove(request, { type, id });
+  }
+
+  @Get(':id/past')
+  @Operation({
+    name: 'GetPastEntity',
+    summary:
+      'Read an entity as it was at a time, or before an event; fails with `not_found` if it did not exist then',
+    role: 'read',
+    response: responses.entity,
+    headers: readHeaders,
+    acceptsQuery: true,
+    errors: ['not_found', 'event_not_found', 'too_large', ...readErrors],
+  })
+  getPast(
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @PathId() id: string,
+    @ValidQuery(pastQuery) query: z.output<typeof pastQuery>,
+  ) {
+    return this.api.getPast(request, { type, id }, query);
   }
 
   @Get(':id/history')

@@ -1,8 +1,10 @@
-import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
+import { formatDot, parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { HistoryQuery } from '@atoll/api/requests.js';
+import type { ChangedRequest, HistoryQuery, PastQuery } from '@atoll/api/requests.js';
+import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
+import type { ChangedEntity } from '@atoll/engine/ports/past.js';
 import {
   TooStale,
   type HistoryEntry,
@@ -11,6 +13,7 @@ import {
 } from '@atoll/engine/ports/service.js';
 import { pageBytesMax } from '@atoll/api/limits.js';
 import type {
+  ChangedEntitiesResponse,
   EntitiesResponse,
   EntityResponse,
   EntityTypesResponse,
@@ -35,16 +38,32 @@ export function entityOperations(context: ApiContext) {
     async get(request: RequestContext, ref: EntityRef): Promise<Result<EntityResponse>> {
       assertType(context, ref.type);
       const outcome = await service.read(ref, readOptions(request)).catch(throwTooStale);
-      const session = sessionAfter(context, request, [outcome]);
-      const listed = listedEntity(outcome);
-      const { value, version } = listed;
-      if (value === null) throw notFound(outcome, session);
-      return {
-        body: { ...listed, value, region, session },
-        version,
-        session,
-        ...highestStaleness([outcome]),
-      };
+      return entityResult(context, request, outcome);
+    },
+
+    async getPast(
+      request: RequestContext,
+      ref: EntityRef,
+      query: PastQuery,
+    ): Promise<Result<EntityResponse>> {
+      assertType(context, ref.type);
+      const before = query.before === undefined ? undefined : parseDot(query.before);
+      const moment = before ? { before } : { atMillis: Date.parse(query.at ?? '') };
+      const outcome = await service.readPast(ref, moment, readOptions(request)).catch(throwTooStale);
+      return entityResult(context, request, outcome, 'did not exist then.');
+    },
+
+    async listChanged(
+      { maxWaitMillis }: RequestContext,
+      type: string,
+      { since, until, caller, ...page }: ChangedRequest,
+    ): Promise<Result<ChangedEntitiesResponse>> {
+      assertType(context, type);
+      const untilMillis = until === undefined ? Infinity : Date.parse(until);
+      const period = { sinceMillis: Date.parse(since), untilMillis, caller };
+      const query = { ...page, type, period, bytesMax: pageBytesMax };
+      const { entities, next } = await service.changedEntities(query, { maxWaitMillis });
+      return { body: { entities: entities.map(changedEntity), next: next ?? null, region } };
     },
 
     async getMany(
@@ -175,14 +194,59 @@ function listedEntity(outcome: ReadOutcome): ListedEntity {
   };
 }
 
+/** @throws OperatingError not_found, with `absence` as the reason if it is given */
+function entityResult(
+  context: ApiContext,
+  request: RequestContext,
+  outcome: ReadOutcome,
+  absence?: string,
+): Result<EntityResponse> {
+  const session = sessionAfter(context, request, [outcome]);
+  const listed = listedEntity(outcome);
+  const { value, version } = listed;
+  if (value === null) throw notFound(outcome, session, absence);
+  return {
+    body: { ...listed, value, region: context.region, session },
+    version,
+    session,
+    ...highestStaleness([outcome]),
+  };
+}
+
+function changedEntity({
+  entity,
+  shard,
+  value,
+  seen,
+  past,
+}: ChangedEntity): ChangedEntitiesResponse['entities'][number] {
+  const present = { ...entity, value: value ? inCanonicalOrder(value) : null, version: encodeVersion(seen) };
+  if (past instanceof OperatingError)
+    return { ...present, first: null, deleted: false, earlier: null, later: null, error: past.message };
+  const stamp = ({ dot, time: { wallMillis, counter }, caller }: ChangeStamp) => ({
+    dot: formatDot(dot, shard),
+    time: { wallMillis, counter },
+    caller,
+  });
+  const { first, hasDelete, later } = past.summary;
+  return {
+    ...present,
+    first: stamp(first),
+    deleted: hasDelete,
+    earlier: past.value ? inCanonicalOrder(past.value) : null,
+    later: later ? stamp(later) : null,
+    error: null,
+  };
+}
+
 /** `seen` is empty if the region knows no event of the entity, and `version` lets the client write on top of that state. */
-function notFound(outcome: ReadOutcome, session: string): OperatingError {
+function notFound(outcome: ReadOutcome, session: string, absence?: string): OperatingError {
   const { entity, seen, quarantined, stalenessMillis: stalenessMs } = outcome;
   const detail =
     seen.size === 0
       ? 'was never written, as far as this region knows.'
       : 'is deleted, or nothing was added to it yet.';
-  return new OperatingError('not_found', `${entity.type}/${entity.id} ${detail}`, {
+  return new OperatingError('not_found', `${entity.type}/${entity.id} ${absence ?? detail}`, {
     members: {
       seen: vectorObject(seen),
       version: encodeVersion(seen),

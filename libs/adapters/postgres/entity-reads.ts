@@ -108,7 +108,14 @@ export async function states(
 
 const readStatePage: Statement = {
   name: 'atoll_list_states',
-  text: `select type, id, shard, state from atoll.entity where type = $1 and id > $2 order by id limit $3::int8`,
+  text: `
+    select type, id, shard, state
+    from (
+      select page.*, sum(octet_length(state)) over (order by id rows unbounded preceding) - octet_length(state) as before
+      from (select type, id, shard, state from atoll.entity where type = $1 and id > $2 order by id limit $3::int8) as page
+    ) as entity
+    where before = 0 or before < $4::int8
+    order by id`,
   binaryColumns: [false, false, false, true],
 };
 
@@ -117,11 +124,13 @@ export async function listStates(
   type: string,
   after: string | undefined,
   limit: number,
+  bytesMax = Number.MAX_SAFE_INTEGER,
 ): Promise<readonly StateRow[]> {
   const rows = await connections.runBinary(readStatePage, [
     (to) => to.text(type, 'utf8'),
     (to) => to.text(after ?? '', 'utf8'),
     (to) => to.int64(limit),
+    (to) => to.int64(bytesMax),
   ]);
   return rows.map(readState);
 }

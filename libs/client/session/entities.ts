@@ -1,4 +1,4 @@
-import type { Notice } from '@atoll/api/types.js';
+import type { Moment, Notice } from '@atoll/api/types.js';
 import type { EntityValue } from '@atoll/schema';
 import { AtollError } from '../errors.js';
 import {
@@ -25,6 +25,7 @@ import {
   type HistoryPage,
   type LocalReadOptions,
   type PageOptions,
+  type PastReadOptions,
   type Read,
   type ReadOptions,
   type StrongRead,
@@ -62,6 +63,12 @@ export interface EntityApi<E> {
   /** At most 500 entities, in the order of the ids. */
   readMany(ids: readonly string[], options: StrongReadOptions): Promise<readonly StrongRead<E>[]>;
   readMany(ids: readonly string[], options?: ReadOptions): Promise<readonly Read<E>[]>;
+  /**
+   * The entity as it was at a time, or before an event of its `history`. `value` is `null` if it did not exist then.
+   *
+   * @throws AtollError `event_not_found`; `invalid_request` for a text in `at` that is no time with a zone
+   */
+  readPast(id: string, options: PastReadOptions): Promise<Read<E>>;
   /** A page of the entities that exist, in the order of their ids. The next page can come from any region. */
   list(options?: PageOptions): Promise<EntityPage<E>>;
   /**
@@ -137,6 +144,16 @@ export class Entities<E> implements EntityApi<E> {
     const reads = result.entities.map((entity) => readOf<E>(entity, { region: result.region, syncing }));
     if (options.consistency === 'strong') reads.forEach(markAsStrong);
     return reads;
+  }
+
+  async readPast(id: string, { at, before, ...options }: PastReadOptions): Promise<Read<E>> {
+    const { context, type } = this;
+    // `toJSON` of an invalid date is null, which the region refuses with a typed error.
+    const moment = { at: at instanceof Date ? at.toJSON() : at, before } as Moment;
+    const { result, syncing } = await context.send(type, options, (region, call) =>
+      region.readPast({ type, id }, moment, call),
+    );
+    return readOf<E>(result, { region: result.region, syncing });
   }
 
   async list({ after, limit, ...options }: PageOptions = {}): Promise<EntityPage<E>> {

@@ -38,6 +38,12 @@ export interface Read<E> extends Source {
 /** A read at level `strong`. It can be one of the `inputs` of a change. */
 export type StrongRead<E> = Read<E> & StrongInput;
 
+/** `at`: after the events with a timestamp up to this time. `before`: after the events that the one with this `dot` had seen. */
+export type PastReadOptions = ReadOptions<Exclude<Consistency, 'strong'>> &
+  (
+    { readonly at: Date | string; readonly before?: never } | { readonly before: string; readonly at?: never }
+  );
+
 /** Lists, histories and conflicts are read from one region's data, so they have no levels above `session`. */
 export type LocalReadOptions = ReadOptions<'eventual' | 'session'>;
 

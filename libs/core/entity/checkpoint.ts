@@ -268,7 +268,8 @@ function removesSomething(type: EntityType, event: Event): boolean {
   );
 }
 
-function discardsSomething(type: EntityType, event: Event): boolean {
+/** Whether an event can take the effect away from events that it has seen, as a revocation of escrow does. */
+export function discardsSomething(type: EntityType, event: Event): boolean {
   const changes = event.changes.filter(({ field }) => fieldOf(type, field).policy.discarding);
   return hasChange(type, { changes }, (policy, change) => policy.discarding?.isDiscarding(change) === true);
 }

@@ -11,7 +11,6 @@ import { isShortEvent, withoutLongValues } from '@atoll/core/conflicts/long-valu
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import {
   advanceCheckpoint,
-  decodeCheckpoint,
   emptyCheckpoint,
   encodeCheckpoint,
   type Checkpoint,
@@ -32,15 +31,15 @@ import { LogUnavailable } from '../ports/event-log.js';
 import { causeOf } from '../ports/pending-rows.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
-import { decodeStored } from '../shard/decode-stored-state.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import { memoryOfEvents } from '../runtime/memory-size.js';
-import { bytesOf, eventsAtOnce } from '../executor/events-at-once.js';
+import { eventsAtOnce } from '../executor/events-at-once.js';
 import { checkReadable } from '../executor/readable-history.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { KnownTypes } from '../declarations/known-types.js';
 import type { Checkpoints } from '../executor/batch-loader.js';
+import { eventPages, storedCheckpoint } from './entity-events.js';
 
 export interface EntityCheckpointsParts {
   readonly workQueue: Pick<WorkQueue, 'replay' | 'stateOf'>;
@@ -73,10 +72,6 @@ const preparedMax = 32;
 
 /** Events of one entity that are prepared together. A batch applies them at once. */
 const pendingMax = 4_096;
-
-/** The first page of a history. The next ones are larger, up to `pageBytesMax`, because the size of events is not known before. */
-const firstPageEvents = 64;
-const pageBytesMax = 4 * 1024 * 1024;
 
 /** Steps of a comparison without a pause. They take about a millisecond. */
 const stepsMax = 500;
@@ -155,17 +150,12 @@ export class EntityCheckpoints implements Checkpoints {
     const prepared = this.prepared.get(entityKey(entity));
     return prepared && knownTypes.hashOf(prepared.type) === knownTypes.hashOf(type)
       ? prepared.checkpoint
-      : this.stored(entity, type);
+      : storedCheckpoint(this.context, entity, type);
   }
 
   /** The conflicts of the pending events of an entity, if a batch could not find them. */
   conflictsOf(key: string): PreparedConflicts | undefined {
     return this.preparedConflicts.get(key);
-  }
-
-  private async stored(entity: EntityRef, type: EntityType): Promise<Checkpoint> {
-    const row = await this.context.log.checkpoint(entity);
-    return row ? decodeStored(entity, row.state, (json) => decodeCheckpoint(type, json)) : emptyCheckpoint;
   }
 
   private async rebuild(shard: number, entity: EntityRef): Promise<void> {
@@ -321,21 +311,8 @@ export class EntityCheckpoints implements Checkpoints {
     return stored.event;
   }
 
-  /** The events above a vector, in pages with the next ones of each actor. */
-  private async *pages(
-    shard: number,
-    entity: EntityRef,
-    above: VersionVector,
-  ): AsyncGenerator<readonly Event[], void> {
-    const eventsMax = 2 * this.context.limits.checkpointEvents;
-    for (let limit = Math.min(firstPageEvents, eventsMax); ;) {
-      const page = await this.read(shard, entity, above, limit);
-      if (page.length === 0) return;
-      yield page;
-      above = page.reduce((end, { dot }) => withDot(end, dot), above);
-      limit = bytesOf(page) < pageBytesMax / 2 ? Math.min(2 * limit, eventsMax) : Math.ceil(limit / 2);
-      await sleep(this.context.clock, 0);
-    }
+  private pages(shard: number, entity: EntityRef, above: VersionVector): AsyncIterable<readonly Event[]> {
+    return eventPages(this.context, (from, limit) => this.read(shard, entity, from, limit), above);
   }
 
   /**
@@ -358,7 +335,12 @@ export class EntityCheckpoints implements Checkpoints {
       { state: target.current, events: target.pending },
       2 * limits.checkpointEvents,
     );
-    const steps = advanceCheckpoint(type, await this.stored(entity, type), target, pageSize);
+    const steps = advanceCheckpoint(
+      type,
+      await storedCheckpoint(this.context, entity, type),
+      target,
+      pageSize,
+    );
     for (let step = steps.next(); !this.checks.isStopping;) {
       if (step.done) return { type, checkpoint: step.value };
       const { above, limit } = step.value;

@@ -431,8 +431,13 @@ export interface EventLog extends EntityIndexes {
     limit: number,
     bytesMax?: number,
   ): Promise<readonly ListedRow[]>;
-  /** The states of a type in id order, after the id `after`. Also those of entities that do not exist, such as deleted ones. */
-  listStates(type: string, after: string | undefined, limit: number): Promise<readonly StateRow[]>;
+  /** As `listEntities`, but only the states, and also those of entities that do not exist, such as deleted ones. */
+  listStates(
+    type: string,
+    after: string | undefined,
+    limit: number,
+    bytesMax?: number,
+  ): Promise<readonly StateRow[]>;
   /**
    * Discarded events of the whole region or of the given commands, ordered by shard, actor and
    * sequence number.

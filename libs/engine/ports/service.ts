@@ -23,6 +23,7 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from './event-log.js';
+import type { ChangedPage, ChangedQuery, Moment } from './past.js';
 import type { UnfinishedOperation } from './unfinished-operation.js';
 
 /** `{ field, op, … }` as the client sent it. The API server has checked its size, not its meaning. */
@@ -457,6 +458,15 @@ export interface RegionService {
     after: string | undefined,
     page: { readonly limit: number; readonly bytesMax?: number },
   ): Promise<EntityPage>;
+  /**
+   * An entity as it was. The session and the staleness are those of a read of its present value.
+   *
+   * @throws OperatingError as `read`; event_not_found; level_not_available for `strong`; deadline_exceeded and too_large for very
+   *   long histories
+   */
+  readPast(entity: EntityRef, moment: Moment, options: ReadOptions): Promise<ReadOutcome>;
+  /** Entities of a type that were changed or deleted in a period, from local data. */
+  changedEntities(query: ChangedQuery, options: CallOptions): Promise<ChangedPage>;
   /** Stored events of an entity, the newest first. */
   history(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]>;
   /** Conflicts, the newest first. */

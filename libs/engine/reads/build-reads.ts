@@ -6,6 +6,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { EventHistory } from './event-history.js';
 import { FreshReads } from './fresh-reads.js';
+import { PastReads } from './past-reads.js';
 import { Reader } from './reader.js';
 import { Sessions } from './sessions.js';
 import { StrongReads } from './strong-reads.js';
@@ -45,18 +46,20 @@ export function buildReads(
   });
   const fresh = new FreshReads(context, { cursors, staleness, antiEntropy, owners });
   const strongReads = new StrongReads({ strongReadRpc, sessions });
+  const reader = new Reader(context, {
+    cache,
+    entities,
+    workQueue,
+    cursors,
+    sessions,
+    staleness,
+    fresh,
+    strongReads,
+  });
   return {
     sessions,
-    reader: new Reader(context, {
-      cache,
-      entities,
-      workQueue,
-      cursors,
-      sessions,
-      staleness,
-      fresh,
-      strongReads,
-    }),
+    reader,
+    pastReads: new PastReads(context, { reader, entities, cursors }),
     eventHistory: new EventHistory(context, { entities, workQueue, stable }),
   };
 }

@@ -29,6 +29,7 @@ import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Admission } from '../writes/admission.js';
 import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import { SingleFlight } from '../runtime/single-flight.js';
+import type { ChangedPage } from '../ports/past.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 import type { Heartbeat, EscrowRequest } from '../ports/peers.js';
 import type { Handover } from '../consensus/elections.js';
@@ -222,6 +223,16 @@ export class RegionProcess implements RegionService {
 
   list(...query: Parameters<RegionService['list']>): Promise<EntityPage> {
     return mapStorageErrors(() => this.components.reader.list(...query));
+  }
+
+  readPast(...query: Parameters<RegionService['readPast']>): Promise<ReadOutcome> {
+    if (this.refusal) return Promise.reject(this.refusal);
+    return mapStorageErrors(() => this.components.pastReads.read(...query));
+  }
+
+  changedEntities(...query: Parameters<RegionService['changedEntities']>): Promise<ChangedPage> {
+    if (this.refusal) return Promise.reject(this.refusal);
+    return mapStorageErrors(() => this.components.pastReads.changed(...query));
   }
 
   history(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]> {

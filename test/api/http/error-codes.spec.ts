@@ -99,6 +99,7 @@ const counted = (from: string, type: string, operation: object, headers: Record<
 const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   not_found: () => get('/v1/entities/cart/none'),
   conflict_not_found: () => get('/v1/conflicts/none'),
+  event_not_found: () => get('/v1/entities/cart/none/past?before=us~1:0:1'),
   page_of_other_region: () => get('/v1/conflicts?after=eu.1.id'),
   write_not_found: () => get('/v1/writes/none'),
   barrier_not_found: () => get('/v1/barriers/none'),

@@ -360,6 +360,9 @@ export function readsContract(opened: Opened): void {
     const states = rows.map(({ entity, shard, state }) => ({ entity, shard, state }));
     expect(await log.listStates('cart', undefined, 2)).toEqual(states.slice(0, 2));
     expect(await log.listStates('cart', 'a', 9)).toEqual(states.slice(2));
+    const firstBytes = Buffer.byteLength(states[0]?.state ?? '');
+    expect(await log.listStates('cart', undefined, 9, firstBytes)).toEqual(states.slice(0, 1));
+    expect(await log.listStates('cart', undefined, 9, firstBytes + 1)).toEqual(states.slice(0, 2));
   });
 
   test('marks listed entities that have a quarantined event', async () => {

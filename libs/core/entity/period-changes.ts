@@ -1,0 +1,111 @@
+import { dotKey } from '../clocks/dot.js';
+import { includes, union, withDot, emptyVector, type VersionVector } from '../clocks/version-vector.js';
+import { compareEvents } from '../crdt/duplicates.js';
+import { getOrPut } from '../encoding/collections.js';
+import type { Event } from '../events/event.js';
+import type { EntityState } from './entity-state.js';
+
+/** The note of each change that `atoll undo` writes begins with this. */
+export const undoNote = 'atoll undo';
+
+/** Selects changes by the wall time of their timestamps, in milliseconds since 1970. Both ends belong to the period. */
+export interface Period {
+  readonly sinceMillis: number;
+  /** `Infinity`: no end. */
+  readonly untilMillis: number;
+  /** Name of an access token. Absent: for each entity, the one that changed it first in the period. */
+  readonly caller?: string | undefined;
+}
+
+/** An event without its changes, which can be large. */
+export type ChangeStamp = Pick<Event, 'dot' | 'time' | 'context' | 'kind' | 'note'> & {
+  readonly caller: string;
+};
+
+/** What one caller did to one entity in a period. */
+export interface PeriodSummary {
+  readonly first: ChangeStamp;
+  /** True if one of its changes is a delete. */
+  readonly hasDelete: boolean;
+  /** The events before the first change. */
+  readonly earlier: VersionVector;
+  /** The last change that an undo would overwrite: by another caller after the first change, or after the period. */
+  readonly later: ChangeStamp | undefined;
+}
+
+interface CallerChanges {
+  first?: ChangeStamp;
+  hasDelete: boolean;
+  /** Without those of an undo. */
+  last?: ChangeStamp;
+  /** Its events, and what they had seen. */
+  seen: VersionVector;
+}
+
+/**
+ * Summarizes the events of an entity since the start of a period (ADR 0032). It takes them in any order, and keeps a few per
+ * caller, so a history of any length fits.
+ */
+export class PeriodChanges {
+  private readonly callers = new Map<string, CallerChanges>();
+  /** The first copy of each retried command, by its canonical dot. */
+  private readonly retried = new Map<string, ChangeStamp>();
+
+  /** @param start the events before the period */
+  constructor(
+    private readonly period: Period,
+    private readonly present: Pick<EntityState, 'seen' | 'copies'>,
+    private readonly start: VersionVector,
+  ) {}
+
+  /** Ignores what a region wrote itself, such as a transfer of escrow, and what left every value as it was. */
+  add({ dot, time, context, kind, note, caller, noop }: Event): void {
+    if (caller === undefined || noop) return;
+    const stamp = { dot, time, context, kind, caller, ...(note !== undefined && { note }) };
+    const copies = this.present.copies.get(dotKey(dot));
+    if (copies === undefined) return this.count(stamp);
+    if (copies.some((copy) => includes(this.start, copy))) return;
+    const key = dotKey(copies[0] ?? dot);
+    this.retried.set(key, earlierOf(this.retried.get(key), stamp));
+  }
+
+  /** @returns `undefined` if no applied change belongs to the period */
+  summary(): PeriodSummary | undefined {
+    for (const stamp of this.retried.values()) this.count(stamp);
+    const all = [...this.callers.values()];
+    const [first] = all.flatMap((one) => one.first ?? []).sort(compareEvents);
+    if (first === undefined) return undefined;
+    const isLater = (last: ChangeStamp): boolean =>
+      last.caller === first.caller ? !this.isInPeriod(last) : compareEvents(last, first) > 0;
+    const lasts = all.flatMap(({ last }) => last ?? []).sort(compareEvents);
+    // The first change may not have seen earlier ones from other regions.
+    const earlier = all
+      .filter(({ last }) => last !== undefined && compareEvents(last, first) < 0)
+      .reduce((vector, { seen }) => union(vector, seen), union(this.start, first.context));
+    const hasDelete = this.callers.get(first.caller)?.hasDelete === true;
+    return { first, hasDelete, earlier, later: lasts.findLast(isLater) };
+  }
+
+  private count(stamp: ChangeStamp): void {
+    const changes = getOrPut(this.callers, stamp.caller, (): CallerChanges => ({
+      hasDelete: false,
+      seen: emptyVector,
+    }));
+    if (this.isInPeriod(stamp)) {
+      changes.first = earlierOf(changes.first, stamp);
+      changes.hasDelete ||= stamp.kind === 'delete';
+    }
+    if (stamp.note?.startsWith(undoNote) === true) return;
+    if (changes.last === undefined || compareEvents(changes.last, stamp) < 0) changes.last = stamp;
+    changes.seen = withDot(union(changes.seen, stamp.context), stamp.dot);
+  }
+
+  private isInPeriod({ dot, time, caller }: ChangeStamp): boolean {
+    const { untilMillis, caller: wanted = caller } = this.period;
+    return caller === wanted && time.wallMillis <= untilMillis && includes(this.present.seen, dot);
+  }
+}
+
+function earlierOf(a: ChangeStamp | undefined, b: ChangeStamp): ChangeStamp {
+  return a !== undefined && compareEvents(a, b) < 0 ? a : b;
+}

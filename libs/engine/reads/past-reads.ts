@@ -1,0 +1,150 @@
+import { formatDot, sameDot } from '@atoll/core/clocks/dot.js';
+import {
+  covers,
+  includes,
+  intersection,
+  withoutDots,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
+import { PeriodChanges, type Period } from '@atoll/core/entity/period-changes.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { RegionCursors } from '../anti-entropy/region-cursors.js';
+import { eventPages } from '../history/entity-events.js';
+import { sleep } from '../ports/clock.js';
+import type { StateRow } from '../ports/event-log.js';
+import type { ChangedEntity, ChangedPage, ChangedQuery, Moment, ShardDot } from '../ports/past.js';
+import type { CallOptions, ReadOptions, ReadOutcome } from '../ports/service.js';
+import { memoryOf } from '../runtime/memory-size.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
+import { decodeStoredState } from '../shard/decode-stored-state.js';
+import { eventsOf, pastState, type LoggedEntity } from './past-state.js';
+import type { Reader } from './reader.js';
+import { TimeCut } from './time-cut.js';
+
+export interface PastReadsParts {
+  readonly reader: Reader;
+  readonly entities: CommittedEntities;
+  readonly cursors: RegionCursors;
+}
+
+/** One statement of a search for changed entities. Decoding its states takes some milliseconds. */
+const scanRows = 500;
+const scanBytesMax = 1024 * 1024;
+/** A page of changed entities ends after this time, also if it has none. */
+const scanMillisMax = 2_000;
+
+/** Reads what entities were, from their logs (ADR 0032). */
+export class PastReads {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: PastReadsParts,
+  ) {}
+
+  /** @see RegionService.readPast */
+  async read(entity: EntityRef, moment: Moment, options: ReadOptions): Promise<ReadOutcome> {
+    const { clock, log, userTypes } = this.context;
+    const { reader, entities, cursors } = this.parts;
+    if (options.level?.kind === 'strong')
+      throw new OperatingError('level_not_available', 'The past is not read at level strong. Use quorum.');
+    const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
+    // It waits for the events that the level requires.
+    const { after, session, quarantined, stalenessMillis } = await reader.read(entity, options);
+    const type = typeNamed(entity.type, userTypes);
+    const shard = entities.shardOf(entity);
+    const logged = { type, entity, shard, present: await entities.stateOf(entity), deadlineMillis };
+    const upTo =
+      'before' in moment
+        ? await this.contextOf(logged, moment.before)
+        : await new TimeCut(log, cursors, moment.atMillis).of(shard, logged.present.seen);
+    const state = await pastState(this.context, logged, upTo);
+    const value = entities.valueOf(type, state, shard);
+    return {
+      entity,
+      value,
+      seen: state.seen,
+      after,
+      session,
+      openConflicts: [],
+      quarantined,
+      stalenessMillis,
+    };
+  }
+
+  /** @see RegionService.changedEntities */
+  async changed(query: ChangedQuery, { maxWaitMillis }: CallOptions): Promise<ChangedPage> {
+    const { clock, log, userTypes } = this.context;
+    const { period, limit, bytesMax } = query;
+    const type = typeNamed(query.type, userTypes);
+    const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;
+    const endMillis = clock.monotonicMillis() + Math.min(scanMillisMax, maxWaitMillis / 2);
+    const cut = new TimeCut(log, this.parts.cursors, period.sinceMillis - 1);
+    const entities: ChangedEntity[] = [];
+    let bytes = 0;
+    for await (const { entity, shard, state } of this.states(query)) {
+      const present = decodeStoredState(type, entity, state);
+      const start = await cut.of(shard, present.seen);
+      const logged = { type, entity, shard, present, deadlineMillis };
+      const changed = covers(start, present.seen) ? undefined : await this.describe(logged, period, start);
+      if (changed) {
+        entities.push(changed);
+        bytes += memoryOf(changed);
+      }
+      const isFull = entities.length === limit || bytes >= bytesMax || clock.monotonicMillis() > endMillis;
+      if (isFull) return { entities, next: entity.id };
+    }
+    return { entities, next: undefined };
+  }
+
+  /** What the region of an event had applied when it created the event. @throws OperatingError event_not_found */
+  private async contextOf(logged: LoggedEntity, { dot, shard }: ShardDot): Promise<VersionVector> {
+    const { entity, present } = logged;
+    const isApplied = shard === logged.shard && includes(present.seen, dot);
+    const events = isApplied ? await eventsOf(this.context, logged)(withoutDots(present.seen, [dot]), 1) : [];
+    const event = events.find((one) => sameDot(one.dot, dot));
+    if (event) return event.context;
+    const detail = `${formatDot(dot, shard)} is no event of ${entityKey(entity)} that this region has applied.`;
+    throw new OperatingError('event_not_found', detail);
+  }
+
+  private async *states({ type, id, after }: ChangedQuery): AsyncGenerator<StateRow, void> {
+    const { log, clock } = this.context;
+    if (id !== undefined) {
+      if (after === undefined)
+        yield* (await log.prepare({ entities: [{ type, id }], mutations: [] })).entities;
+      return;
+    }
+    for (;;) {
+      const rows = await log.listStates(type, after, scanRows, scanBytesMax);
+      if (rows.length === 0) return;
+      yield* rows;
+      after = rows.at(-1)?.entity.id;
+      await sleep(clock, 0);
+    }
+  }
+
+  /** @returns `undefined` if the entity has no change in the period */
+  private async describe(
+    logged: LoggedEntity,
+    period: Period,
+    start: VersionVector,
+  ): Promise<ChangedEntity | undefined> {
+    const { type, entity, shard, present } = logged;
+    const { entities } = this.parts;
+    const now = { entity, shard, value: entities.valueOf(type, present, shard), seen: present.seen };
+    try {
+      const changes = new PeriodChanges(period, present, start);
+      for await (const page of eventPages(this.context, eventsOf(this.context, logged), start))
+        for (const event of page) changes.add(event);
+      const summary = changes.summary();
+      if (summary === undefined) return undefined;
+      const earlier = await pastState(this.context, logged, intersection(summary.earlier, present.seen));
+      return { ...now, past: { summary, value: entities.valueOf(type, earlier, shard) } };
+    } catch (error) {
+      // One entity must not hide the following ones.
+      if (!(error instanceof OperatingError)) throw error;
+      return { ...now, past: error };
+    }
+  }
+}

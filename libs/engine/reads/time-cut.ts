@@ -1,0 +1,50 @@
+import type { Actor } from '@atoll/core/clocks/dot.js';
+import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import type { RegionCursors } from '../anti-entropy/region-cursors.js';
+import type { EventLog } from '../ports/event-log.js';
+
+/** What is known of one stream: the events up to `low` are not after the time, and those from `high` on are. */
+interface Bounds {
+  low: number;
+  high: number;
+}
+
+/**
+ * Turns a time into sequence numbers. Timestamps grow along each stream, so a binary search finds the place, and the log needs
+ * no index by time. An instance searches each stream once. It is not for concurrent calls.
+ */
+export class TimeCut {
+  private readonly streams = new Map<string, Bounds>();
+
+  /** @param millis since 1970 */
+  constructor(
+    private readonly log: Pick<EventLog, 'range'>,
+    private readonly cursors: Pick<RegionCursors, 'vector'>,
+    private readonly millis: number,
+  ) {}
+
+  /** The part of a vector with timestamps up to the time. @throws LogUnavailable */
+  async of(shard: number, vector: VersionVector): Promise<VersionVector> {
+    const cut = new Map<Actor, number>();
+    for (const [actor, seq] of vector) {
+      const last = await this.lastSeq(shard, actor, seq);
+      if (last > 0) cut.set(actor, last);
+    }
+    return cut;
+  }
+
+  private async lastSeq(shard: number, actor: Actor, upTo: number): Promise<number> {
+    const bounds = getOrPut(this.streams, `${shard} ${actor}`, () => ({ low: 0, high: Infinity }));
+    while (bounds.low < upTo && bounds.low + 1 < bounds.high) {
+      const from =
+        bounds.high === Infinity
+          ? Math.max(upTo, seqOf(this.cursors.vector(shard, 'stored'), actor))
+          : Math.floor((bounds.low + bounds.high) / 2);
+      const [stored] = await this.log.range({ shard, actor, from, limit: 1, bytesMax: 1 });
+      if (stored !== undefined && stored.event.time.wallMillis <= this.millis) bounds.low = from;
+      else bounds.high = from;
+    }
+    return Math.min(bounds.low, upTo);
+  }
+}
