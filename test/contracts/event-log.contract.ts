@@ -3,6 +3,7 @@ import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import { commitContract } from './event-log/commit.contract.js';
 import { bookkeepingContract } from './event-log/bookkeeping.contract.js';
 import type { EventLogRegion, MakeRegion } from './event-log/fixtures.js';
+import { indexesContract } from './event-log/indexes.contract.js';
 import { ownershipContract } from './event-log/ownership.contract.js';
 import { readsContract } from './event-log/reads.contract.js';
 
@@ -32,6 +33,7 @@ export function eventLogContract(name: string, makeRegion: MakeRegion): void {
     describe('ownership', () => ownershipContract(opened));
     describe('commits', () => commitContract(opened));
     describe('reads', () => readsContract(opened));
+    describe('indexes', () => indexesContract(opened));
     describe('bookkeeping', () => bookkeepingContract(opened));
   });
 }

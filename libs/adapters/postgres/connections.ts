@@ -29,11 +29,14 @@ const backoffMillisMax = 500;
  * Every statement reads by key, in the order of an index. Plans are made once per connection, often before the tables
  * have statistics, and a plan for an empty table would scan a full one. So the planner avoids sequential scans, sorts
  * and joins of whole tables wherever there is an alternative.
+ *
+ * The trigger of an index must see the entries that a build has added while the commit waited: it needs `read committed`.
  */
 const sessionSettings = `
   set synchronous_commit = on; set jit = off; set timezone = 'UTC'; set client_min_messages = warning;
   set plan_cache_mode = force_generic_plan; set enable_seqscan = off; set enable_bitmapscan = off;
-  set enable_sort = off; set enable_hashjoin = off; set enable_mergejoin = off`;
+  set enable_sort = off; set enable_hashjoin = off; set enable_mergejoin = off;
+  set default_transaction_isolation = 'read committed'`;
 
 /** A pool of connections to one database. It reconnects after an outage of any length. */
 export class Connections {

@@ -135,13 +135,15 @@ export async function listStates(
   return rows.map(readState);
 }
 
+/** What `readListed` reads, of a row named `entity`. */
+export const listedColumns = `entity.type, entity.id, entity.shard, entity.state, entity.value, exists (
+  select from atoll.unapplied_event as unapplied
+  where unapplied.entity_type = entity.type and unapplied.entity_id = entity.id and unapplied.state = 'quarantined')`;
+
 const readEntityPage: Statement = {
   name: 'atoll_list_entities',
   text: `
-    select entity.type, entity.id, entity.shard, entity.state, entity.value, exists (
-      select from atoll.unapplied_event as unapplied
-      where unapplied.entity_type = entity.type and unapplied.entity_id = entity.id
-        and unapplied.state = 'quarantined')
+    select ${listedColumns}
     from (
       select page.*, sum(octet_length(state)) over (order by id rows unbounded preceding) - octet_length(state) as before
       from (
@@ -168,7 +170,7 @@ export async function listEntities(
 /** Keeps a leading byte order mark: it is part of the text. */
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
-function readListed([type, id, shard, state, value, isQuarantined]: Row): ListedRow {
+export function readListed([type, id, shard, state, value, isQuarantined]: Row): ListedRow {
   return {
     entity: { type: type as string, id: id as string },
     shard: Number(shard),

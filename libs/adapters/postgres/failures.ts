@@ -34,6 +34,9 @@ export function failureOf(error: unknown): 'refused' | 'failed' | 'unknown' {
 /** SQLSTATE query_canceled, which the statement timeout causes. */
 const queryCanceled = '57014';
 
+/** SQLSTATE of the lock timeout. */
+export const lockNotAvailable = '55P03';
+
 export function sqlStateOf(error: unknown): string | undefined {
   return error instanceof pg.DatabaseError ? error.code : undefined;
 }

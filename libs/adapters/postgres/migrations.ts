@@ -290,7 +290,7 @@ alter table atoll.shard_owner add column actors json;
 const parsedValues = String.raw`
 create function atoll.parse_value(value bytea) returns jsonb language sql stable parallel safe
 return case when position(E'\\\\u'::bytea in value) = 0 then convert_from(value, 'UTF8')
-  else regexp_replace(replace(convert_from(value, 'UTF8'), E'\\\\', E'\\u005c'), E'\\\\u(0000|d[89a-f]..)', E'\\\\ufffd', 'g')
+  else regexp_replace(replace(convert_from(value, 'UTF8'), E'\\\\', E'\\u005c'), E'\\\\u(0000|d[89a-f]..)', convert_from(E'\\xefbfbd', 'UTF8'), 'g')
   end::jsonb;
 grant execute on function atoll.parse_value to public;
 `;
@@ -329,6 +329,58 @@ from found where (entity.type, entity.id) = (found.type, found.id) and unwritten
 drop function atoll.unwritten_fields;
 `;
 
+/** See ADR 0031, and the folder `indexes`. Only SQL computes keys, and a change of their form needs a migration. */
+const indexes = `
+create table atoll.entity_index (
+  declared_at timestamptz not null default clock_timestamp(),
+  done bigint not null default 0,
+  -- Null until the build begins.
+  total bigint,
+  id integer primary key generated always as identity,
+  type text collate "C" not null,
+  -- Of the definition. Null while the entries are deleted.
+  hash text collate "C" unique,
+  definition text not null,
+  -- The last id that the build has passed. Null when the index is ready.
+  built_to text collate "C" default ''
+) with (fillfactor = 20);
+
+-- key is group_key and then sort_key.
+create table atoll.index_entry (
+  key bytea not null,
+  id text collate "C" not null,
+  primary key (key, id)
+);
+
+-- For atoll_data.ids.
+create table atoll.index_name (
+  type text collate "C" not null,
+  name text collate "C" not null,
+  view text not null,
+  by_fields text[] not null,
+  hash text collate "C" not null,
+  primary key (type, name)
+);
+
+-- 20 bytes, whatever the size of the values.
+create function atoll.group_key(index integer, by_keys jsonb) returns bytea language sql stable parallel safe
+return int4send(index) || substr(sha256(convert_to(by_keys::text, 'UTF8')), 1, 16);
+
+-- The rank of the JSON type, and then bytes that sort like the values. The second byte is never 255.
+create function atoll.sort_key(key jsonb) returns bytea language plpgsql stable strict parallel safe as $$
+begin
+  case jsonb_typeof(key)
+    when 'string' then return decode('03', 'hex') || substr(convert_to(key #>> '{}', 'UTF8'), 1, 256);
+    when 'number' then
+      if key::float8 >= 0 then return decode('0201', 'hex') || float8send(key::float8); end if;
+      return decode('0200', 'hex') || int8send(~ ('x' || encode(float8send(- key::float8), 'hex'))::bit(64)::int8);
+    when 'boolean' then return int2send((256 + key::boolean::int)::int2);
+    when 'null' then return decode('00', 'hex');
+    else return decode('04', 'hex');
+  end case;
+end $$;
+`;
+
 export const migrations: readonly Migration[] = [
   { number: 1, name: `initial schema, format ${storedFormat}`, sql: tables + views },
   { number: 2, name: 'process secrets', sql: processSecrets },
@@ -336,6 +388,7 @@ export const migrations: readonly Migration[] = [
   { number: 4, name: 'open conflicts by field', sql: conflictsOfFields },
   { number: 5, name: 'successions', sql: successions },
   { number: 6, name: 'values without defaults', sql: parsedValues + valuesWithoutDefaults },
+  { number: 7, name: 'indexes', sql: indexes },
 ];
 
 /** What the database records about an applied step. It differs if the step was changed later. */

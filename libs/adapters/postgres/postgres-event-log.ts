@@ -14,6 +14,8 @@ import { declareTypes, learnTypes, readTypes } from './declared-types.js';
 import * as entityReads from './entity-reads.js';
 import * as eventReads from './event-reads.js';
 import { commitError, DatabaseRefused, readError, unavailable } from './failures.js';
+import { queryIndex } from './indexes/index-pages.js';
+import * as indexUpkeep from './indexes/index-upkeep.js';
 import { migrate } from './migrate.js';
 import * as mutationLog from './mutation-log.js';
 import * as offsets from './offsets.js';
@@ -158,7 +160,7 @@ export class PostgresEventLog implements EventLog {
     await closeAll(this.pools);
   }
 
-  /** Creates the read-only SQL view of each entity type, in schema `atoll_data`. */
+  /** Creates the read-only SQL view of each entity type, and the function `ids`, in schema `atoll_data`. */
   async createTypeViews(types: readonly ViewedType[]): Promise<TypeViews> {
     return mapErrors(createTypeViews(this.pools.reads, types));
   }
@@ -248,13 +250,13 @@ export class PostgresEventLog implements EventLog {
 
   // Indexes
 
-  readonly declareIndexes: EventLog['declareIndexes'] = async () => {};
-  readonly buildIndex: EventLog['buildIndex'] = async () => ({ isReady: false, done: 0, total: 0 });
-  readonly removeUnusedIndexes: EventLog['removeUnusedIndexes'] = async () => false;
-  readonly queryIndex: EventLog['queryIndex'] = async ({ index }) => ({
-    kind: 'not-ready',
-    progress: await this.buildIndex(index),
-  });
+  readonly declareIndexes: EventLog['declareIndexes'] = (indexes) =>
+    mapErrors(indexUpkeep.declareIndexes(this.pools.reads, indexes));
+  readonly buildIndex: EventLog['buildIndex'] = (index) =>
+    mapErrors(indexUpkeep.buildIndex(this.pools.reads, index));
+  readonly removeUnusedIndexes: EventLog['removeUnusedIndexes'] = (unusedMillis) =>
+    mapErrors(indexUpkeep.removeUnusedIndexes(this.pools.reads, unusedMillis));
+  readonly queryIndex: EventLog['queryIndex'] = (query) => mapErrors(queryIndex(this.pools.reads, query));
 
   // Events
 

@@ -26,6 +26,10 @@ const missingGrants = `
   from pg_class join found on found.oid = relnamespace
   where relkind in ('r', 'v') and not pg_has_role(relowner, 'usage')
   union all
+  select format('alter function %s owner to %I', pg_proc.oid::regprocedure, current_user)
+  from pg_proc join found on found.oid = pronamespace
+  where not pg_has_role(proowner, 'usage')
+  union all
   select format('grant execute on function %s to %I', oid::regprocedure, current_user)
   from pg_proc
   where pronamespace = 'pg_catalog'::regnamespace

@@ -1,22 +1,25 @@
 import { createHash } from 'node:crypto';
 import { DatabaseError, type ClientBase } from 'pg';
-import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { unwrittenValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Connections } from './connections.js';
-import { messageOf, sqlStateOf } from './failures.js';
+import { lockNotAvailable, messageOf, sqlStateOf } from './failures.js';
+import { createIdsFunction } from './indexes/ids-function.js';
 import { ensureSchema, lockSchema } from './migrate.js';
+import { jsonLiteral, literal, quoted, shortened } from './sql-text.js';
 import { columnExpression, type ColumnType, type ViewedField } from './view-columns.js';
 
 /** An entity type, as far as its view depends on it. */
 export interface ViewedType {
   readonly name: string;
   readonly fields: readonly ViewedField[];
+  readonly indexes?: EntityType['indexes'];
 }
 
-export function viewedType({ name, fields }: EntityType): ViewedType {
+export function viewedType({ name, fields, indexes }: EntityType): ViewedType {
   return {
     name,
+    indexes,
     fields: [...fields].map(([fieldName, field]) => ({
       name: fieldName,
       policy: field.policy.description,
@@ -50,9 +53,6 @@ interface ExistingView {
 /** Longest wait for a lock on a view. Other readers of the view wait meanwhile. */
 const lockMillisMax = 20;
 
-/** Postgres truncates longer names. */
-const nameBytesMax = 63;
-
 /**
  * Creates a read-only view per entity type in schema `atoll_data`. Its columns are the id, each field with the type of its
  * values, and the whole value; a field named `id` or `value` is only part of the value. Deleted entities are left out. A field that
@@ -67,6 +67,10 @@ export async function createTypeViews(
   return connections.transaction('begin', async (client) => {
     await lockSchema(client);
     await ensureSchema(client, 'atoll_data');
+    await createIdsFunction(
+      client,
+      types.flatMap(({ indexes = [] }) => [...indexes]),
+    );
     await client.query(`set local lock_timeout = ${lockMillisMax}`);
     const { rows } = await client.query<ExistingView>(`
       select relname as view, obj_description(oid, 'pg_class') as definition,
@@ -134,8 +138,6 @@ async function readGrants(client: ClientBase, view: string): Promise<readonly Gr
   return rows;
 }
 
-const lockNotAvailable = '55P03';
-
 /** Names the objects that depend on a view. A temporary one is hard to find, and outlives its session if Postgres crashes. */
 function reasonOf(error: unknown): string {
   const detail = error instanceof DatabaseError ? error.detail : undefined;
@@ -173,11 +175,10 @@ function queryOf(type: ViewedType, typesBefore: ReadonlyMap<string, ColumnType>)
     return `${expression} as ${quoted(column)},`;
   });
   const defaults = Object.fromEntries(type.fields.map(({ name, unwritten = null }) => [name, unwritten]));
-  const parsedDefaults = `(select atoll.parse_value(convert_to(${literal(canonicalText(defaults))}, 'UTF8')))`;
   return `
     select entity.id, ${columns.join(' ')} content.value
     from atoll.entity
-    cross join lateral (select ${parsedDefaults} || atoll.parse_value(entity.value) as value offset 0) as content
+    cross join lateral (select ${jsonLiteral(defaults)} || atoll.parse_value(entity.value) as value offset 0) as content
     where entity.type = ${literal(type.name)} and entity.value is not null`;
 }
 
@@ -195,21 +196,4 @@ function viewSql(view: string, query: string, definition: string): string {
 function fingerprint(type: ViewedType, query: string): string {
   const hash = createHash('sha256').update(JSON.stringify([4, query]));
   return `Entities of type ${type.name}, kept by Atoll; read-only (${hash.digest('hex').slice(0, 16)})`;
-}
-
-/** Shortens a name to the limit of Postgres. A hash keeps names apart that begin alike. */
-function shortened(name: string): string {
-  if (Buffer.byteLength(name) <= nameBytesMax) return name;
-  const hash = createHash('sha256').update(name).digest('hex').slice(0, 8);
-  let head = name;
-  while (Buffer.byteLength(head) > nameBytesMax - hash.length - 1) head = [...head].slice(0, -1).join('');
-  return `${head}_${hash}`;
-}
-
-function quoted(identifier: string): string {
-  return `"${identifier.replaceAll('"', '""')}"`;
-}
-
-function literal(text: string): string {
-  return `E'${text.replaceAll('\\', '\\\\').replaceAll("'", "''")}'`;
 }

@@ -1,0 +1,180 @@
+/**
+ * Generates the SQL that computes the entries of indexes (ADR 0031). The trigger and the build share the expressions of the keys.
+ * `keysOf` in libs/core defines the same keys for the adapter in memory.
+ *
+ * No expression may fail, whatever JSON a field has: it would fail the commit of an event that other regions have accepted.
+ */
+
+import { createHash } from 'node:crypto';
+import {
+  indexIdentity,
+  type IndexDefinition,
+  type IndexedField,
+} from '@atoll/core/entity/index-definition.js';
+import { jsonLiteral, literal, quoted, shortened } from '../sql-text.js';
+
+export interface StoredIndex {
+  /** The first bytes of each of its keys. */
+  readonly id: number;
+  readonly definition: IndexDefinition;
+}
+
+/** Identifies an index in `entity_index`. In hex digits. */
+export function hashOf(index: IndexDefinition): string {
+  return createHash('sha256').update(indexIdentity(index)).digest('hex');
+}
+
+/**
+ * Replaces the triggers of a type and their function. It waits for the commits in progress, and later commits wait for it.
+ *
+ * Without indexes the triggers stay, and never fire. Dropping one would also wait for each open transaction that has read a view.
+ */
+export function triggerSql(type: string, indexes: readonly StoredIndex[]): string {
+  const name = (purpose: string): string => quoted(shortened(`${purpose}_${type}`));
+  const body = `
+    declare
+      entity_id text := coalesce(new.id, old.id);
+      before jsonb := atoll.parse_value(old.value);
+      after jsonb := atoll.parse_value(new.value);
+      old_key bytea;
+      new_key bytea;
+    begin
+      ${indexes.map(replaceEntries).join('')}
+      return null;
+    end`;
+  const trigger = (purpose: string, events: string, row: string): string => `
+    create or replace trigger ${name(purpose)} after ${events} on atoll.entity for each row
+    when (${indexes.length === 0 ? 'false' : `${row}.type = ${literal(type)}`}) execute function atoll.${name('index')}()`;
+  return `
+    create or replace function atoll.${name('index')}() returns trigger language plpgsql as ${literal(body)};
+    ${trigger('index', 'insert or update of value', 'new')};
+    ${trigger('unindex', 'delete', 'old')}`;
+}
+
+/** An entry may exist already, or be missing, while the index is built. */
+function replaceEntries({ id, definition }: StoredIndex): string {
+  const { by, orderBy } = definition;
+  const changes = [...by, ...(orderBy ? [orderBy] : [])].map(
+    ({ name }) => `before -> ${literal(name)} is distinct from after -> ${literal(name)}`,
+  );
+  const keyIn = (value: string): string =>
+    `case when ${value} is not null then ${keySql(id, bySql(definition, value), orderSql(definition, value))} end`;
+  const keysOnlyIn = (value: string, other: string): string =>
+    keysQuery(id, `${partsQuery(definition, value)} except ${partsQuery(definition, other)}`);
+  const statements = by.some(hasSeveralKeys)
+    ? `delete from atoll.index_entry where key = any (array(${keysOnlyIn('before', 'after')})) and id = entity_id;
+       insert into atoll.index_entry select key, entity_id from (${keysOnlyIn('after', 'before')}) as added
+       on conflict do nothing;`
+    : `old_key := ${keyIn('before')};
+       new_key := ${keyIn('after')};
+       if old_key is not null then delete from atoll.index_entry where key = old_key and id = entity_id; end if;
+       if new_key is not null then insert into atoll.index_entry values (new_key, entity_id) on conflict do nothing; end if;`;
+  return `
+    if (before is null) <> (after is null) or ${changes.join(' or ')} then
+      ${statements}
+    end if;`;
+}
+
+/** Commits wait so long for the rows that a step has locked. */
+const stepMillis = 10;
+
+/** The entities of a larger table are estimated from a sample of so many pages. */
+const countedPagesMax = 10_000;
+
+/**
+ * One step of a build: adds the entries of the next entities in id order, and stores the progress. It does nothing while another
+ * process does a step. It is a single statement, so a process that pauses holds no lock.
+ *
+ * A row is locked before it is read. Otherwise the step could add a key that a commit has just replaced. The step waits only for its
+ * first row, and ends at any other locked one: a commit locks rows in any order, so waiting could deadlock.
+ */
+export function buildStepSql(index: IndexDefinition): string {
+  const body = `
+    declare
+      build atoll.entity_index;
+      percent float8;
+      deadline timestamptz;
+      entity_id text;
+      stored bytea;
+      parsed jsonb;
+    begin
+      select * into build from atoll.entity_index
+      where hash = ${literal(hashOf(index))} and built_to is not null for update skip locked;
+      if not found then return; end if;
+      -- A step that a crash loses is repeated. Commits need not wait for its flush.
+      set local synchronous_commit = off;
+      if build.total is null then
+        percent := least(100, 100.0 * ${countedPagesMax} * 8192 / greatest(1, pg_relation_size('atoll.entity')));
+        select count(*) * 100 / percent into build.total
+        from atoll.entity tablesample system (percent) where type = build.type and value is not null;
+      end if;
+      <<step>> begin
+        for entity_id in select id from atoll.entity where type = build.type and id > build.built_to order by id loop
+          if deadline is null then
+            select value into stored from atoll.entity where type = build.type and id = entity_id for share;
+            deadline := clock_timestamp() + interval '${stepMillis} ms';
+          else
+            exit step when clock_timestamp() > deadline;
+            select value into stored from atoll.entity where type = build.type and id = entity_id for share skip locked;
+          end if;
+          exit step when not found;
+          parsed := atoll.parse_value(stored);
+          insert into atoll.index_entry select key, entity_id from (${keysQuery('build.id', partsQuery(index, 'parsed'))}) as added
+          on conflict do nothing;
+          build.built_to := entity_id;
+          build.done := build.done + (stored is not null)::int;
+        end loop;
+        build.built_to := null;
+      end;
+      update atoll.entity_index set built_to = build.built_to, done = build.done, total = build.total where id = build.id;
+    end`;
+  return `do ${literal(body)}`;
+}
+
+function keySql(id: number | string, by: string, order: string): string {
+  return `atoll.group_key(${id}, ${by}) || atoll.sort_key(${order})`;
+}
+
+/** Selects `key` for each row of a `partsQuery`. */
+function keysQuery(id: number | string, parts: string): string {
+  return `select ${keySql(id, 'by_keys', 'order_key')} as key from (${parts}) as parts (by_keys, order_key)`;
+}
+
+/**
+ * Selects the keys of `by` and of `orderBy` for each entry of an entity. They are not hashed yet, so a large set is cheap to compare.
+ *
+ * @param value variable with the stored value; null if the entity does not exist
+ */
+function partsQuery(index: IndexDefinition, value: string): string {
+  const several = index.by.find(hasSeveralKeys);
+  const from = several ? `from jsonb_array_elements(${severalKeysSql(several, value)}) as element` : '';
+  return `select ${bySql(index, value)}, ${orderSql(index, value)} ${from} where ${value} is not null`;
+}
+
+function hasSeveralKeys({ shape }: IndexedField): boolean {
+  return shape === 'elements' || shape === 'siblings';
+}
+
+/** An array. `element` stands for the field with several keys. */
+function bySql({ by }: IndexDefinition, value: string): string {
+  const keys = by.map((field) => (hasSeveralKeys(field) ? 'element' : fieldSql(field, value)));
+  return `jsonb_build_array(${keys.join(', ')})`;
+}
+
+function orderSql({ orderBy }: IndexDefinition, value: string): string {
+  if (!orderBy) return `'null'::jsonb`;
+  const shown = fieldSql(orderBy, value);
+  if (orderBy.shape !== 'bounded') return shown;
+  return `case jsonb_typeof(${shown}) when 'object' then coalesce(${shown} -> 'value', 'null') else ${shown} end`;
+}
+
+/** An array. A field has a value of another shape until its entity is computed again under a new policy. */
+function severalKeysSql(field: IndexedField, value: string): string {
+  const shown = fieldSql(field, value);
+  const keys = field.shape === 'siblings' ? `${shown} -> 'siblings'` : shown;
+  return `case jsonb_typeof(${keys}) when 'array' then ${keys} else jsonb_build_array(${shown}) end`;
+}
+
+function fieldSql({ name, missing }: IndexedField, value: string): string {
+  return `coalesce(nullif(${value} -> ${literal(name)}, 'null'), ${jsonLiteral(missing)})`;
+}

@@ -1,0 +1,333 @@
+import pg from 'pg';
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { LogUnavailable, type EntityRow } from '@atoll/engine/ports/event-log.js';
+import { addWinsSet, lastWriterWins } from '@atoll/schema';
+import { scanIndex } from '@atoll/simulation/scan-index.js';
+import { cart, cursorRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
+import {
+  build,
+  indexedCart,
+  pageOf,
+  pagesOf,
+  removeIndexes,
+  type PartialQuery,
+} from '@atoll/test/contracts/event-log/index-fixtures.js';
+import { execute } from '@atoll/test/integration/own-database.js';
+import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
+import { viewedType } from '../type-views.js';
+
+// What only Postgres has. The answers of queries are in `test/contracts/event-log/indexes.contract.ts`.
+
+const fields = {
+  board: lastWriterWins(),
+  rank: lastWriterWins(),
+  note: lastWriterWins(),
+  tags: addWinsSet(),
+};
+const { type, index: byBoard } = indexedCart(fields, { by: ['board'], orderBy: 'rank' });
+const byTag = indexedCart(fields, { by: ['tags'] }).index;
+const shards = 16;
+
+let database: ScratchDatabase;
+const logs: PostgresEventLog[] = [];
+const clients: pg.Client[] = [];
+
+async function open(applicationName = 'atoll'): Promise<PostgresEventLog> {
+  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards, applicationName });
+  logs.push(log);
+  // A vacuum would hold the lock that a new index needs, and change the numbers of pages.
+  await query('alter table atoll.entity set (autovacuum_enabled = off)');
+  return log;
+}
+
+/** Another connection, in an open transaction that has run the statement. */
+async function holding(statement: string): Promise<pg.Client> {
+  const client = new pg.Client({ connectionString: database.url });
+  clients.push(client);
+  await client.connect();
+  await client.query(`begin; ${statement}`);
+  return client;
+}
+
+async function query(text: string): Promise<unknown[][]> {
+  return (await database.sql.query({ text, rowMode: 'array' })).rows;
+}
+
+const countOf = async (rows: string): Promise<number> =>
+  Number((await query(`select count(*) from ${rows}`))[0]?.[0]);
+
+const idOf = (number: number): string => `${number}`.padStart(6, '0');
+
+function row(number: number, value: Json, shard = 0): EntityRow {
+  return {
+    entity: cart(idOf(number)),
+    shard,
+    state: '{}',
+    value: value === null ? null : JSON.stringify(value),
+  };
+}
+
+/** Inserts the carts 0 to `count - 1`. @param members arguments of `json_build_object`, which can use the number `n` */
+async function insertCarts(count: number, members: string): Promise<void> {
+  await query(`
+    insert into atoll.entity select 0, 'cart', lpad(n::text, 6, '0'), convert_to(repeat('s', 300), 'UTF8'),
+      convert_to(json_build_object(${members})::text, 'UTF8')
+    from generate_series(0, ${count - 1}) as n`);
+}
+
+const moveTo = (board: string, number: number): string =>
+  `update atoll.entity set value = '{"board":"${board}"}' where id = '${idOf(number)}'`;
+
+const idsOn = async (log: PostgresEventLog, board: string): Promise<readonly string[]> =>
+  (await pagesOf(log, { index: byBoard, where: [board] })).flat();
+
+const waitsForLock = (name: string): string =>
+  `pg_stat_activity where datname = current_database() and application_name = '${name}' and wait_event_type = 'Lock'`;
+
+beforeAll(async () => {
+  database = await ScratchDatabase.create();
+});
+afterEach(async () => {
+  await Promise.all(clients.splice(0).map((client) => client.end()));
+  await Promise.all(logs.splice(0).map((log) => log.close()));
+  await query('drop schema if exists atoll, atoll_data cascade');
+});
+afterAll(() => database?.drop());
+
+describe('the build of an index', () => {
+  test('does not begin while a commit runs that lacks the trigger, and lets other commits pass', async () => {
+    const log = await open();
+    await insertCarts(2, `'board', 'a'`);
+    const commit = await holding(moveTo('b', 0));
+    await log.declareIndexes([byBoard]);
+    expect(await countOf('atoll.entity_index')).toBe(0);
+    await (await Writer.of(log)).write({ entities: [row(1, { board: 'b' })] });
+    await commit.query('commit');
+    await build(log, byBoard);
+    expect(await idsOn(log, 'b')).toEqual([idOf(0), idOf(1)]);
+  });
+
+  test('ends a step at a locked row, waits for it in the next one, and reads its new value', async () => {
+    const log = await open();
+    await insertCarts(3, `'board', 'a'`);
+    await log.declareIndexes([byBoard]);
+    const commit = await holding(moveTo('b', 1));
+    expect(await log.buildIndex(byBoard)).toEqual({ isReady: false, done: 1, total: 3 });
+    const built = build(log, byBoard);
+    await expect.poll(() => countOf(waitsForLock('atoll'))).toBe(1);
+    // The waiting step holds no earlier row, and another builder does not wait for it.
+    await commit.query(moveTo('b', 0));
+    expect(await log.buildIndex(byBoard)).toMatchObject({ isReady: false, done: 1 });
+    await commit.query('commit');
+    await built;
+    expect([await idsOn(log, 'a'), await idsOn(log, 'b')]).toEqual([[idOf(2)], [idOf(0), idOf(1)]]);
+  });
+
+  test('equals a scan although two processes write, one without the index, and the builder is killed', async () => {
+    const [count, boards] = [1_000, 5];
+    const [declaring, lacking, builder] = [await open(), await open(), await open('builder')];
+    await insertCarts(count, `'board', n % ${boards}, 'rank', n, 'tags', array[n % 7]`);
+    // No process writes this cart. The builder is killed while it waits for it.
+    const last = await holding(`select from atoll.entity where id = '${idOf(count - 1)}' for update`);
+    let isBuilt = false;
+
+    /** Changes carts around the place of the build, in descending order. Those of board 0 stay on it. */
+    async function write(log: PostgresEventLog, shard: number): Promise<void> {
+      const writer = await Writer.of(log, shard);
+      for (let round = 0; !isBuilt; round += 1) {
+        const outcome = await log.queryIndex({ index: byBoard, where: [0], order: 'asc', limit: 1 });
+        const done = outcome.kind === 'not-ready' ? outcome.progress.done : round * 50;
+        const near = Array.from({ length: 60 }, (_, at) => (done + count + 45 - at) % (count - 1));
+        const entities = near
+          .filter((number) => number % 2 === shard)
+          .map((number) => {
+            const value = {
+              board: number % boards && 1 + ((number + round) % 4),
+              rank: round,
+              tags: [round % 7, 7],
+            };
+            return row(number, value.board !== 0 && (number + round) % 11 === 0 ? null : value, shard);
+          });
+        await writer.write({ entities });
+      }
+    }
+
+    async function read(): Promise<void> {
+      while (!isBuilt) {
+        const outcome = await declaring.queryIndex({
+          index: byBoard,
+          where: [0],
+          order: 'asc',
+          limit: 1,
+          countMax: count,
+        });
+        if (outcome.kind === 'page') expect(outcome.count).toBe(count / boards);
+      }
+    }
+
+    async function buildTwice(): Promise<void> {
+      const killed = expect(build(builder, byBoard)).rejects.toBeInstanceOf(LogUnavailable);
+      const { rows } = await last.query<{ pid: number }>('select pg_backend_pid() as pid');
+      const waiting = `${waitsForLock('builder')} and ${rows[0]?.pid} = any (pg_blocking_pids(pid))`;
+      await expect.poll(() => countOf(waiting)).toBe(1);
+      await query(`select pg_terminate_backend(pid) from ${waiting}`);
+      await killed;
+      await last.query('commit');
+      for (const index of [byBoard, byTag]) await build(declaring, index);
+    }
+
+    // A deadlock would fail a commit or a step.
+    await Promise.all([
+      write(declaring, 0),
+      write(lacking, 1),
+      read(),
+      buildTwice().finally(() => (isBuilt = true)),
+    ]);
+    const entities = await declaring.listEntities('cart', undefined, count);
+    let entries = 0;
+    for (const index of [byBoard, byTag])
+      for (let key = 0; key <= 7; key += 1) {
+        const scanned = scanIndex(entities, { index, where: [key], order: 'asc', limit: count });
+        expect((await pagesOf(lacking, { index, where: [key] })).flat()).toEqual(
+          scanned.map(({ position }) => position.id),
+        );
+        entries += scanned.length;
+      }
+    expect(await countOf('atoll.index_entry')).toBe(entries);
+  });
+});
+
+test('an index is removed when no process has declared it for a day, also while a report is open', async () => {
+  const log = await open();
+  const day = 24 * 3_600_000;
+  await insertCarts(3, `'board', 'a', 'tags', array(select generate_series(1, 2000))`);
+  for (const index of [byBoard, byTag]) await build(log, index);
+  await holding('select from atoll.entity');
+  await query(`update atoll.entity_index set declared_at = now() - interval '25 hours'`);
+  await log.declareIndexes([byBoard]);
+  expect(await log.removeUnusedIndexes(day)).toBe(true);
+  expect(await countOf('atoll.index_entry'), 'a step deletes a part').toBeGreaterThan(3);
+  await expect(pageOf(log, { index: byTag, where: [1] })).rejects.toThrow('not ready');
+  while (await log.removeUnusedIndexes(day));
+  const writer = await Writer.of(log);
+  await writer.write({ entities: [row(3, { board: 'a', tags: [1] })] });
+  expect([await countOf('atoll.entity_index'), await countOf('atoll.index_entry')]).toEqual([1, 4]);
+
+  await removeIndexes(log);
+  await writer.write({ entities: [row(4, { board: 'a' })] });
+  expect([await countOf('atoll.entity_index'), await countOf('atoll.index_entry')]).toEqual([0, 0]);
+});
+
+test('a row that is deleted from the table loses its entries', async () => {
+  const log = await open();
+  for (const index of [byBoard, byTag]) await build(log, index);
+  await insertCarts(2, `'board', 'a', 'tags', array[1, 2]`);
+  await query(`delete from atoll.entity where id = '${idOf(0)}'`);
+  expect(await query('select id, count(*)::int from atoll.index_entry group by id')).toEqual([[idOf(1), 3]]);
+});
+
+test('with 100 000 entities, a page reads at most 160 pages of Postgres, and writes of other fields change no entry', async () => {
+  const log = await open();
+  const count = 100_000;
+  await build(log, byBoard);
+  await insertCarts(count, `'board', 'a', 'rank', n % 2`);
+  const writers = await Promise.all(Array.from({ length: shards }, (_, shard) => Writer.of(log, shard)));
+  for (const writer of writers)
+    await writer.write({ cursors: ['us~1', 'ap~1', log.identity.actor].map((actor) => cursorRow(actor, 1)) });
+
+  /** Runs the prepared statement of a query again, in the same connection. */
+  async function pagesRead(wanted: PartialQuery, lastId: string): Promise<number> {
+    const sent = vi.spyOn(pg.Client.prototype, 'query');
+    const { rows } = await pageOf(log, { where: ['a'], limit: 20, ...wanted });
+    const client = sent.mock.contexts.at(-1) as pg.Client;
+    const { name, values } = sent.mock.lastCall?.[0] as unknown as { name: string; values: unknown[] };
+    sent.mockRestore();
+    expect([rows.length, rows.at(-1)?.entity.id]).toEqual([20, lastId]);
+    const literals = values.map((value) => {
+      if (value === null || value === undefined) return 'null';
+      return pg.escapeLiteral(Buffer.isBuffer(value) ? `\\x${value.toString('hex')}` : String(value));
+    });
+    const explained = await client.query(
+      `explain (analyze, buffers, format json) execute ${name}(${literals.join()})`,
+    );
+    const [{ Plan: plan }] = explained.rows[0]['QUERY PLAN'];
+    return plan['Shared Hit Blocks'] + plan['Shared Read Blocks'];
+  }
+  for (const [order, other, firstEnd, lastEnd] of [
+    ['asc', 'desc', 38, count - 1],
+    ['desc', 'asc', count - 39, 0],
+  ] as const) {
+    const { next: after } = await pageOf(log, { index: byBoard, where: ['a'], order: other, limit: 21 });
+    expect(await pagesRead({ index: byBoard, order }, idOf(firstEnd))).toBeLessThanOrEqual(160);
+    expect(await pagesRead({ index: byBoard, order, after }, idOf(lastEnd))).toBeLessThanOrEqual(160);
+  }
+
+  for (let batch = 0; batch < 20; batch += 1) {
+    const numbers = Array.from({ length: 50 }, (_, at) => (batch * 50 + at) * 97);
+    const entities = numbers.map((n) => ({
+      ...row(n, { board: 'a', rank: n % 2, note: 'new' }),
+      state: 's'.repeat(400),
+    }));
+    await writers[0]?.write({ entities });
+  }
+  // A connection reports its statistics when it ends.
+  await log.close();
+  const updates = async (): Promise<unknown[] | undefined> =>
+    (
+      await query(
+        `select n_tup_upd::int, n_tup_hot_upd::int from pg_stat_user_tables where relname = 'entity'`,
+      )
+    )[0];
+  await expect.poll(async () => (await updates())?.[0]).toBe(1_000);
+  expect((await updates())?.[1]).toBeGreaterThanOrEqual(950);
+  const byTransaction = await query('select count(*)::int from atoll.index_entry group by xmin::text');
+  expect(byTransaction, 'all entries are those of the insert').toEqual([[count]]);
+});
+
+describe('atoll_data.ids', () => {
+  const select = (keys: string): string =>
+    `select id from atoll_data.cart where id = any (atoll_data.ids('cart', 'it', '${keys}'))`;
+
+  test('finds the rows of a view by an index that is ready', async () => {
+    const log = await open();
+    await log.createTypeViews([viewedType(type)]);
+    await insertCarts(2_000, `'board', n / 2, 'rank', -n`);
+    await log.declareIndexes([byBoard]);
+    await expect(query(select('[1]'))).rejects.toThrow(`the index 'it' of the type 'cart' is not ready`);
+    await build(log, byBoard);
+    expect(await query(`${select('[1.0]')} order by id`)).toEqual([[idOf(2)], [idOf(3)]]);
+    expect(await query(`select atoll_data.ids('cart', 'it', '[1]')`)).toEqual([[[idOf(3), idOf(2)]]]);
+    expect(await query(select('["1"]'))).toEqual([]);
+    await query('analyze atoll.entity');
+    expect((await query(`explain ${select('[1]')}`)).join('\n')).toMatch(/Index Cond: .*id = ANY/);
+    for (const keys of ['[]', '[1, 2]', '1'])
+      await expect(query(select(keys))).rejects.toThrow('one value for each of the fields ["board"]');
+    await expect(query(`select atoll_data.ids('cart', 'other')`)).rejects.toThrow(`has no index 'other'`);
+  });
+
+  test('is only for roles that may read the whole view', async () => {
+    const log = await open();
+    await log.createTypeViews([viewedType(type)]);
+    await insertCarts(1, `'board', 'a'`);
+    await build(log, byBoard);
+    const [reader, partial, proxy] = [
+      await database.createRole(),
+      await database.createRole(),
+      await database.createRole(),
+    ];
+    await database.superuser.query(`
+      grant usage on schema atoll_data to public;
+      grant select on atoll_data.cart to ${reader.name};
+      grant select (id) on atoll_data.cart to ${partial.name};
+      grant ${reader.name}, ${partial.name} to ${proxy.name}`);
+    const ids = `select atoll_data.ids('cart', 'it', '["a"]')`;
+    expect(await execute(reader.url, select('["a"]'))).toEqual([{ id: idOf(0) }]);
+    await expect(execute(partial.url, ids)).rejects.toThrow('permission denied for view cart');
+    await expect(execute(proxy.url, `set role ${partial.name}; ${ids}`)).rejects.toThrow(
+      'permission denied for view cart',
+    );
+    await expect(execute(reader.url, 'select from atoll.index_entry')).rejects.toThrow('permission denied');
+  });
+});
