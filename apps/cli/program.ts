@@ -17,6 +17,7 @@ import { addWaitCommand } from './commands/wait.js';
 import { addWatchCommand } from './commands/watch.js';
 import { exitCodeOf } from './terminal/exit.js';
 import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
+import { addTransferCommands } from './transfer/transfer-commands.js';
 
 /** What a program that is built on this one changes. */
 export interface ProgramOptions {
@@ -64,6 +65,7 @@ export function buildProgram(context: ProgramContext, options: ProgramOptions = 
   addStatusCommand(program, invocation);
   addConsoleCommand(program, invocation);
   addEntityCommands(program, invocation);
+  addTransferCommands(program, invocation);
   addConflictCommands(program, invocation);
   addHandoverCommand(program, invocation);
   addRegionCommands(program, invocation);

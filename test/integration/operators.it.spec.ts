@@ -1,18 +1,20 @@
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, inject, it, vi, type TestContext } from 'vitest';
 import { parse } from 'yaml';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { requiredProgram } from '../required-program.js';
 import { expectFiring, Prometheus } from './prometheus.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { until } from './until.js';
 
 const names = ['us', 'eu', 'ap'] as const;
 const adminToken = 'a-token-of-an-operator';
@@ -249,4 +251,69 @@ describe.concurrent('a drill on deployed regions', () => {
     expect(await once(again, 'close'), output).toEqual([0, null]);
     expect(await readFile(join(directory, 'log'), 'utf8')).toBe('fault\nend\nfault\nend\n');
   });
+});
+
+describe('an import from psql', () => {
+  const rows = 10_000;
+  const badRows = [17, 5_000, 9_999];
+  const convergenceMillisMax = 90_000;
+  /** The coupon of row 1 has a line break, so each later row is two lines below its number. */
+  const query = `
+    select case when n <> 17 then 'cart-' || n end as id,
+      json_build_object('tea', case when n = 5000 then 0.5 else n end) as lines,
+      case n when 1 then e'"a",\\nb' when 9999 then repeat('x', 65) end as coupon
+    from generate_series(1, ${rows}) as n order by n`;
+
+  /** Without the launcher of the repository, which would get the kill in place of the program. */
+  function atoll(region: string, ...args: string[]) {
+    const program = join(repositoryRoot, 'apps', 'cli', 'bin', 'atoll.js');
+    const child = spawn(process.execPath, [program, ...args, '--endpoint', `${region}=${urls[region]}`], {
+      env: { ATOLL_TOKEN: adminToken, NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE },
+    });
+    const printed = { out: '', err: '' };
+    child.stdout.setEncoding('utf8').on('data', (text: string) => (printed.out += text));
+    child.stderr.setEncoding('utf8').on('data', (text: string) => (printed.err += text));
+    const ended = once(child, 'close').then(([code]) => ({ code: code as number | null, ...printed }));
+    return { child, printed, ended };
+  }
+
+  it('gives all regions each good row once, although it is killed twice', async (context) => {
+    const psql = join(dirname(await requiredProgram(context, 'postgres')), 'psql');
+    const psqlArgs = ['--no-psqlrc', '--csv', '--command', query, regions.databaseUrl('us')];
+    const { stdout: csv } = await promisify(execFile)(psql, psqlArgs);
+
+    for (const row of [2_501, 6_501]) {
+      const { child, printed, ended } = atoll('us', 'import', 'cart', '--csv');
+      context.onTestFinished(() => void child.kill('SIGKILL'));
+      // The input stays open, so the import cannot end first. The kill breaks the pipe.
+      child.stdin.on('error', () => undefined).write(csv.slice(0, csv.indexOf(`cart-${row + 2_000},`)));
+      await until(async () => {
+        expect(child.exitCode, printed.err).toBeNull();
+        return (await clients.us.read({ type: 'cart', id: `cart-${row}` })).value !== null;
+      });
+      child.kill('SIGKILL');
+      await ended;
+    }
+    const last = atoll('us', 'import', 'cart', '--csv');
+    last.child.stdin.end(csv);
+    const { code, out, err } = await last.ended;
+    expect(err.match(/^line \d+/gm), err).toEqual(badRows.map((row) => `line ${row + 2}`));
+    expect([code, out]).toEqual([1, expect.stringMatching(/^10000 lines: .* 0 changed, .* 3 rejected/)]);
+
+    await awaitConvergence(Object.values(clients), convergenceMillisMax);
+    const expected = Array.from({ length: rows }, (_, index) => index + 1)
+      .filter((row) => !badRows.includes(row))
+      .map((row) => ({
+        id: `cart-${row}`,
+        value: { coupon: row === 1 ? '"a",\nb' : null, lines: { tea: row }, returned: {} },
+      }));
+    const unread = atoll('us', 'export', 'cart');
+    unread.child.stdout.destroy();
+    for (const exported of await Promise.all(names.map((region) => atoll(region, 'export', 'cart').ended))) {
+      const lines = exported.out.trimEnd().split('\n');
+      expect(lines.length, exported.err).toBe(9_997);
+      expect(lines.sort()).toEqual(expected.map((entity) => JSON.stringify(entity)).sort());
+    }
+    expect(await unread.ended).toMatchObject({ code: 0, err: expect.not.stringContaining('9997') });
+  }, 300_000);
 });

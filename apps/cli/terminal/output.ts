@@ -21,6 +21,8 @@ export interface Output {
   each(document: unknown, asText: () => void): void;
   /** A line on standard error, in either form. */
   warn(line: string): void;
+  /** Waits until the readers have taken the output, or are gone. Until then, output for a pipe stays in memory. */
+  flush(): Promise<void>;
   /** Aborted when the reader of standard output is gone. Commands that run until Ctrl-C stop then. */
   readonly readerGone: AbortSignal;
 }
@@ -28,6 +30,8 @@ export interface Output {
 export interface Streams {
   readonly out: (text: string) => void;
   readonly err: (text: string) => void;
+  /** See `Output`. Absent if `out` and `err` buffer nothing. */
+  readonly flush?: () => Promise<void>;
   /** Aborted when the reader of `out` is gone. Absent if that cannot happen. */
   readonly readerGone?: AbortSignal;
 }
@@ -54,6 +58,11 @@ export function processStreams(): Streams {
   return {
     out: (text) => void process.stdout.write(withoutControls(text)),
     err: (text) => void process.stderr.write(withoutControls(text)),
+    async flush() {
+      // The callback runs after those of all earlier writes, also if writing failed.
+      for (const stream of [process.stdout, process.stderr])
+        await new Promise((resolve) => stream.write('', resolve));
+    },
     readerGone: gone.signal,
   };
 }
@@ -82,6 +91,7 @@ export function createOutput(form: OutputForm, streams: Streams): Output {
       else asText();
     },
     warn: (line) => streams.err(`${line}\n`),
+    flush: async () => streams.flush?.(),
     readerGone: streams.readerGone ?? new AbortController().signal,
   };
 }

@@ -349,7 +349,11 @@ function onlyMoves(direction: string, present: Json): UnreachableValue {
   return new UnreachableValue(`it only ${direction}, and is ${preview(present)} now`);
 }
 
-const previewLengthMax = 60;
+export function describeLeft({ field, reason }: LeftField): string {
+  return `field ${preview(field)}: ${reason}`;
+}
+
+const previewLengthMax = 80;
 
 /** A value for a message. */
 export function preview(value: Json): string {

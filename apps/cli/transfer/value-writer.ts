@@ -10,7 +10,7 @@ import type {
 import { newMutationId, RequestRefused } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
 import { backoffMillis, isAboutBody, retryRead } from '@atoll/client/internal';
-import { difference, type Difference, type LeftField } from './difference.js';
+import { describeLeft, difference, type Difference, type LeftField } from './difference.js';
 
 /** An entity and the value that it should get. */
 export interface Target {
@@ -108,6 +108,10 @@ export class ValueWriter {
       const ageMillis = Math.min(Math.ceil(performance.now() - this.createdMillis), stalenessMillisMax);
       const consistency = isAlone ? undefined : `bounded;max=${ageMillis}ms;else=refuse`;
       return region.readMany(type.name, ids, { session: this.session, consistency });
+    }).catch((error: unknown) => {
+      if (error instanceof RequestRefused && error.code === 'too_stale')
+        error.message += '\nIf no other region has written these entities, add --alone';
+      throw error;
     });
     const reads = jobs.map((job, index) => ({ job, present: entities[index] as ListedEntity }));
     for (const some of slices(reads, concurrentObjectionsMax))
@@ -245,10 +249,6 @@ function reasonOf({ detail, errors: [error] }: Problem, { changes: [change] }: J
   const field = change?.operations?.[Number(index)]?.field;
   if (error === undefined || field === undefined) return detail;
   return describeLeft({ field, reason: error.detail.replace(`Field '${field}': `, '') });
-}
-
-export function describeLeft({ field, reason }: LeftField): string {
-  return `field ${JSON.stringify(field)}: ${reason}`;
 }
 
 function slices<Item>(items: readonly Item[], size: number): Item[][] {

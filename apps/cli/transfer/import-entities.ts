@@ -1,0 +1,113 @@
+import { batchChangesMax } from '@atoll/api/limits.js';
+import type { ListedEntity } from '@atoll/api/types.js';
+import type { RegionClient } from '@atoll/client/admin';
+import { digestOf } from '@atoll/client/internal';
+import { describeLeft, preview } from './difference.js';
+import type { InputLine, RawLine } from './input-lines.js';
+import type { Outcome, Target, ValueWriter } from './value-writer.js';
+
+/** Lines by their result. */
+export interface ImportCounts {
+  created: number;
+  changed: number;
+  unchanged: number;
+  rejected: number;
+}
+
+export interface RejectedLine extends RawLine {
+  readonly reason: string;
+}
+
+export interface ImportOptions {
+  readonly region: RegionClient;
+  readonly writer: ValueWriter;
+  /** Whether entities that exist with other values are changed. Otherwise their lines are rejected. */
+  readonly updates: boolean;
+  /** Raised after each batch. */
+  readonly counts: ImportCounts;
+  /** Called with the header of CSV, before any other line. */
+  readonly onHeader: (line: RawLine) => Promise<void>;
+  /** Called after each batch, with its bad lines in their order. */
+  readonly onRejected: (lines: readonly RejectedLine[]) => Promise<void>;
+}
+
+type DataLine = Exclude<InputLine, { readonly kind: 'header' }>;
+type EntityLine = Extract<InputLine, { readonly kind: 'entity' }>;
+
+/** Input that is in memory at a time, besides one line. */
+const batchBytesMax = 2 * 1024 * 1024;
+/** Events that are searched for the last write of a client. Regions add a few for each change of a bounded counter. */
+const recentEventsMax = 50;
+
+/** Writes the entities of the lines, one batch at a time. @throws as `ValueWriter.write` */
+export async function importEntities(lines: AsyncIterable<InputLine>, options: ImportOptions): Promise<void> {
+  let batch: DataLine[] = [];
+  let bytes = 0;
+  for await (const line of lines) {
+    if (line.kind === 'header') {
+      await options.onHeader(line);
+      continue;
+    }
+    batch.push(line);
+    bytes += line.bytes.length;
+    if (batch.length < batchChangesMax && bytes < batchBytesMax) continue;
+    await importBatch(batch, options);
+    [batch, bytes] = [[], 0];
+  }
+  await importBatch(batch, options);
+}
+
+async function importBatch(batch: readonly DataLine[], options: ImportOptions): Promise<void> {
+  const { writer, counts, onRejected } = options;
+  const rejected: RejectedLine[] = batch.filter((line) => line.kind === 'bad');
+  for (const lines of withDifferentIds(batch.filter((line) => line.kind === 'entity'))) {
+    const outcomes = await writer.write(lines.map((line) => targetOf(line, options)));
+    for (const [index, line] of lines.entries()) {
+      const outcome = outcomes[index] as Outcome;
+      if (outcome.kind === 'refused') rejected.push({ ...line, reason: outcome.reason });
+      else if (outcome.kind !== 'deleted') counts[outcome.kind] += 1;
+    }
+  }
+  counts.rejected += rejected.length;
+  await onRejected(rejected.sort((a, b) => a.number - b.number));
+}
+
+/** The first line of each id, then the second one, and so on. */
+function withDifferentIds(lines: readonly EntityLine[]): readonly (readonly EntityLine[])[] {
+  const groups: EntityLine[][] = [];
+  const earlierLines = new Map<string, number>();
+  for (const line of lines) {
+    const earlier = earlierLines.get(line.id) ?? 0;
+    (groups[earlier] ??= []).push(line);
+    earlierLines.set(line.id, earlier + 1);
+  }
+  return groups;
+}
+
+function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions): Target {
+  const note = `import ${digestOf(value)}`;
+  return {
+    id,
+    value,
+    movesUnits: true,
+    note,
+    async findObjection(present, { changes, left }) {
+      if (left.length > 0) return left.map(describeLeft).join('; ');
+      if (updates || present.value === null || (await isWrittenOnlyBy(note, present, region)))
+        return undefined;
+      const fields = [...new Set(changes.flat().map(({ field }) => field))].join(', ');
+      return `${preview(id)} exists with other values (${fields}); add --update to change it`;
+    },
+  };
+}
+
+/**
+ * Whether no client has written the entity since a change with this note, or since it did not exist. Such an entity differs from
+ * its line because an import was interrupted between two changes, because a schema has changed the value, or because the region
+ * has created it to claim the units of a bounded counter.
+ */
+async function isWrittenOnlyBy(note: string, entity: ListedEntity, region: RegionClient): Promise<boolean> {
+  const { entries, next } = await region.history(entity, { limit: recentEventsMax });
+  const last = entries.find(({ caller }) => caller !== null);
+  return last === undefined ? next === null : last.note === note || last.kind === 'delete';
+}

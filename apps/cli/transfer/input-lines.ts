@@ -1,0 +1,280 @@
+import { isUtf8 } from 'node:buffer';
+import { CsvError, parse } from 'csv-parse/sync';
+import { jsonDepthMax } from '@atoll/api/limits.js';
+import { entityId } from '@atoll/api/requests.js';
+import type { EntityTypeDescription } from '@atoll/api/types.js';
+import { scalarTypeOf, type ScalarType } from '@atoll/core/crdt/scalar-type.js';
+import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import { isExact, lossyNumbers } from '@atoll/core/encoding/lossy-numbers.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { nestingDepth } from '@atoll/core/encoding/text-limits.js';
+import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
+import { describeLeft, preview } from './difference.js';
+
+/** A line of the input. A row of CSV with quoted line breaks counts as one, and has the number of its first line. */
+export interface RawLine {
+  /** From 1. */
+  readonly number: number;
+  /** As in the input, with the line break. */
+  readonly bytes: Buffer;
+}
+
+interface EntityContent {
+  readonly kind: 'entity';
+  readonly id: string;
+  readonly value: JsonObject;
+}
+
+export type InputLine = RawLine &
+  (EntityContent | { readonly kind: 'bad'; readonly reason: string } | { readonly kind: 'header' });
+
+export interface InputFormat {
+  readonly type: EntityTypeDescription;
+  /** Columns or keys that are not imported. */
+  readonly ignored: readonly string[];
+}
+
+/** Four times the limit of an entity. Without a limit, a file that lacks line breaks would fill the memory. */
+const lineBytesMax = 16 * 1024 * 1024;
+const [lineFeed, quote] = [0x0a, 0x22];
+const byteOrderMark = Buffer.from('\ufeff');
+
+class BadLine extends Error {}
+
+/**
+ * Reads one JSON object per line: `{ id, value }`, or `id` beside the fields. Skips empty lines.
+ *
+ * @throws CommandFailed if a line is too long
+ */
+export async function* readJsonLines(
+  input: AsyncIterable<Buffer>,
+  { type, ignored }: InputFormat,
+): AsyncGenerator<InputLine> {
+  for await (const line of splitLines(input)) {
+    if (isBlank(line)) continue;
+    yield readLine(line, (text) => {
+      const json = readJson(text);
+      if (json instanceof SyntaxError) throw new BadLine(`not JSON: ${json.message}`);
+      if (!isObject(json)) throw new BadLine(`expected a JSON object, got ${preview(json)}`);
+      const { id, ...rest } = json;
+      const isExported = isExportedValue(type, rest);
+      const fields = Object.entries(isExported ? (rest.value as JsonObject) : rest).filter(
+        ([field]) => !ignored.includes(field),
+      );
+      const lossy = [...lossyNumbers(text)].map((path) => path[isExported ? 1 : 0]);
+      for (const [field, value] of fields) checkNumbers(field, value, lossy.includes(field));
+      return entityOf(Number.isSafeInteger(id) ? String(id) : id, fields);
+    });
+  }
+}
+
+/** A type may have a field `value`. An export then has it inside of `value`. */
+function isExportedValue({ fields }: EntityTypeDescription, { value, ...others }: JsonObject): boolean {
+  if (!isObject(value) || Object.keys(others).length > 0) return false;
+  if (!Object.hasOwn(fields, 'value')) return true;
+  return Object.hasOwn(value, 'value') && Object.keys(value).every((name) => Object.hasOwn(fields, name));
+}
+
+/**
+ * Reads CSV with a header, as Postgres writes it. Skips empty lines.
+ *
+ * @throws CommandFailed if the header does not fit the type, or a row is too long
+ */
+export async function* readCsvLines(
+  input: AsyncIterable<Buffer>,
+  format: InputFormat,
+): AsyncGenerator<InputLine> {
+  let columns: readonly string[] | undefined;
+  for await (const { cells, ...line } of splitRows(input)) {
+    if (columns === undefined) {
+      columns = readHeader(cells, format);
+      yield { ...line, kind: 'header' };
+      continue;
+    }
+    const names = columns;
+    yield readLine(line, () => {
+      if (cells instanceof CsvError) throw new BadLine(describeCsvError(cells));
+      if (cells.length !== names.length)
+        throw new BadLine(`expected ${names.length} cells, as in the header, got ${cells.length}`);
+      const fields = names.flatMap((name, index): [string, Json][] => {
+        if (name === 'id' || format.ignored.includes(name)) return [];
+        const value = readCell(name, format.type.fields[name]?.policy as JsonObject, cells[index] ?? null);
+        return value === undefined ? [] : [[name, value]];
+      });
+      return entityOf(cells[names.indexOf('id')], fields);
+    });
+  }
+}
+
+/** `null` is an empty cell without quotes, which is how Postgres writes NULL. */
+type Cells = readonly (string | null)[] | CsvError;
+
+/** Each row is parsed by itself: a stray quote would end a parser of the whole stream. */
+async function* splitRows(input: AsyncIterable<Buffer>): AsyncGenerator<RawLine & { readonly cells: Cells }> {
+  /** A row whose last line ends within quotes. */
+  let open: { readonly number: number; readonly bytes: GrowingLine } | undefined;
+  const closed = ({ number, bytes: growing }: NonNullable<typeof open>) => {
+    const bytes = growing.take();
+    return { number, bytes, cells: parseRow(bytes) };
+  };
+  for await (const line of splitLines(input)) {
+    if (open) {
+      open.bytes.add(line.bytes, open.number);
+      if (line.bytes.filter((byte) => byte === quote).length % 2 === 0) continue;
+      yield closed(open);
+      open = undefined;
+    } else if (!isBlank(line)) {
+      const cells = parseRow(line.bytes);
+      if (cells instanceof CsvError && cells.code === 'CSV_QUOTE_NOT_CLOSED') {
+        open = { number: line.number, bytes: new GrowingLine() };
+        open.bytes.add(line.bytes, line.number);
+      } else yield { ...line, cells };
+    }
+  }
+  if (open) yield closed(open);
+}
+
+function parseRow(bytes: Buffer): Cells {
+  try {
+    const rows = parse(bytes, {
+      record_delimiter: ['\r\n', '\n'],
+      cast: (text, { quoting }) => (text === '' && !quoting ? null : text),
+    });
+    return rows[0] ?? [];
+  } catch (error) {
+    if (error instanceof CsvError) return error;
+    throw error;
+  }
+}
+
+function describeCsvError({ code, column }: CsvError): string {
+  const what = code === 'CSV_QUOTE_NOT_CLOSED' ? 'is not closed' : 'is misplaced';
+  return `a quote in cell ${Number(column) + 1} ${what}; put the cell in quotes, and write each quote in it twice`;
+}
+
+function readHeader(cells: Cells, { type, ignored }: InputFormat): readonly string[] {
+  if (cells instanceof CsvError) throw usage(`the header: ${describeCsvError(cells)}`);
+  const names = cells.map((name) => name ?? '');
+  if (!names.includes('id')) throw usage(`the header has no column "id": ${preview(names.join())}`);
+  for (const [index, name] of names.entries()) {
+    if (name !== 'id' && ignored.includes(name)) continue;
+    if (names.indexOf(name) !== index) throw usage(`the header has the column ${preview(name)} twice`);
+    if (name !== 'id' && !Object.hasOwn(type.fields, name))
+      throw usage(
+        `${type.name} has no field ${preview(name)}; rename the column, or name it in --ignore. The fields are ${Object.keys(type.fields).join(', ')}`,
+      );
+  }
+  return names;
+}
+
+/** The value of a cell, by the type of its field; `undefined` if it is empty. Text that is not JSON is a string. */
+function readCell(field: string, policy: JsonObject, text: string | null): Json | undefined {
+  const type = cellTypeOf(policy);
+  if (text === null || (text === '' && type !== 'string' && type !== 'any')) return undefined;
+  if (type === 'string') return text;
+  if (type === 'boolean' && (text === 't' || text === 'f')) return text === 't';
+  const json = readJson(text);
+  if (json instanceof SyntaxError) return text;
+  checkNumbers(field, json, lossyNumbers(text).next().done !== true);
+  return json;
+}
+
+function cellTypeOf({ name, schema = null }: JsonObject): ScalarType | 'any' | 'json' {
+  if (name === 'last-writer-wins' || name === 'multi-value') return scalarTypeOf(schema)?.type ?? 'any';
+  if (name === 'text' || name === 'ordered-status') return 'string';
+  return name === 'flag' ? 'boolean' : 'json';
+}
+
+function readLine(line: RawLine, read: (text: string) => EntityContent): InputLine {
+  try {
+    if (!isUtf8(line.bytes)) throw new BadLine('the text is not UTF-8');
+    return { ...line, ...read(line.bytes.toString().trimEnd()) };
+  } catch (error) {
+    if (error instanceof BadLine) return { ...line, kind: 'bad', reason: error.message };
+    throw error;
+  }
+}
+
+function readJson(text: string): Json | SyntaxError {
+  try {
+    const json = parseJson(text) as Json;
+    if (nestingDepth(text, jsonDepthMax) <= jsonDepthMax) return json;
+  } catch (error) {
+    return error as SyntaxError;
+  }
+  throw new BadLine(`JSON may nest ${jsonDepthMax} levels deep`);
+}
+
+function entityOf(id: Json | undefined, fields: readonly (readonly [string, Json])[]): EntityContent {
+  if (id === undefined || id === null) throw new BadLine('there is no id');
+  if (typeof id !== 'string')
+    throw new BadLine('the id must be a string, or a whole number within ±(2^53−1)');
+  const [issue] = entityId.safeParse(id).error?.issues ?? [];
+  if (issue) throw new BadLine(`the id ${preview(id)}: ${issue.message}`);
+  return { kind: 'entity', id, value: Object.fromEntries(fields) };
+}
+
+/** The region cannot see the digits that parsing has dropped. */
+function checkNumbers(field: string, value: Json, hasLostDigits: boolean): void {
+  if (!hasLostDigits && hasExactNumbers(value)) return;
+  const reason = 'a number has more digits than can be kept; store it as text';
+  throw new BadLine(describeLeft({ field, reason }));
+}
+
+function hasExactNumbers(json: Json): boolean {
+  if (typeof json === 'number') return isExact(json);
+  return typeof json !== 'object' || json === null || Object.values(json).every(hasExactNumbers);
+}
+
+function isBlank({ bytes }: RawLine): boolean {
+  return bytes.every((byte) => byte === lineFeed || byte === 0x0d);
+}
+
+/** `readline` has no limit, replaces bytes that are not UTF-8, and also splits at characters that values may contain. */
+async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<RawLine> {
+  const growing = new GrowingLine();
+  let number = 1;
+  const take = (): RawLine => {
+    const bytes = growing.take();
+    const hasMark = number === 1 && byteOrderMark.equals(bytes.subarray(0, byteOrderMark.length));
+    return { number, bytes: hasMark ? bytes.subarray(byteOrderMark.length) : bytes };
+  };
+  for await (const chunk of input) {
+    let start = 0;
+    for (let end = chunk.indexOf(lineFeed); end >= 0; end = chunk.indexOf(lineFeed, start)) {
+      growing.add(chunk.subarray(start, end + 1), number);
+      yield take();
+      number += 1;
+      start = end + 1;
+    }
+    growing.add(chunk.subarray(start), number);
+  }
+  const last = take();
+  if (last.bytes.length > 0) yield last;
+}
+
+/** The bytes of a line that is not complete yet. */
+class GrowingLine {
+  private buffer = Buffer.allocUnsafe(1024);
+  private length = 0;
+
+  /** @throws CommandFailed if the line with this number becomes too long */
+  add(bytes: Buffer, number: number): void {
+    const length = this.length + bytes.length;
+    if (length > lineBytesMax)
+      throw new CommandFailed(
+        exitCodes.failedCheck,
+        `line ${number} has more than ${lineBytesMax} bytes; write one entity per line, and close each quote`,
+      );
+    if (length > this.buffer.length) this.buffer = Buffer.concat([this.buffer], 2 * length);
+    bytes.copy(this.buffer, this.length);
+    this.length = length;
+  }
+
+  /** Returns the line, and begins the next one. */
+  take(): Buffer {
+    const line = Buffer.from(this.buffer.subarray(0, this.length));
+    this.length = 0;
+    return line;
+  }
+}

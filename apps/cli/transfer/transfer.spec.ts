@@ -1,0 +1,452 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { z } from 'zod';
+import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
+import { newMutationId, NoResponse } from '@atoll/client';
+import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
+import * as schema from '@atoll/schema';
+import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
+import { buildProgram } from '../program.js';
+import type { Streams } from '../terminal/output.js';
+import { importEntities } from './import-entities.js';
+import { readJsonLines } from './input-lines.js';
+import { ValueWriter } from './value-writer.js';
+
+const { addWinsMap, addWinsSet, boundedCounter, counter, entity, flag, lastWriterWins, multiValue } = schema;
+const types = schema.defineAtoll({
+  entities: {
+    card: entity({
+      fields: {
+        title: lastWriterWins(z.string().trim().max(20)),
+        price: lastWriterWins(z.number()),
+        paid: lastWriterWins(z.boolean()),
+        extra: lastWriterWins(),
+        done: flag({ concurrent: 'enable-wins' }),
+        votes: counter(),
+        tags: addWinsSet(),
+        state: schema.orderedStatus(['open', 'closed']),
+      },
+    }),
+    everything: entity({
+      fields: {
+        register: lastWriterWins(z.string(), { default: 'none' }),
+        siblings: multiValue(z.string()),
+        counter: counter(),
+        grown: schema.growOnlyCounter(),
+        units: boundedCounter({ min: 0 }),
+        seats: boundedCounter({ min: -5, max: 100 }),
+        addWins: addWinsSet(),
+        removeWins: schema.removeWinsSet(z.int()),
+        flag: flag({ concurrent: 'disable-wins' }),
+        highest: schema.maxRegister(),
+        lowest: schema.minRegister(),
+        status: schema.orderedStatus(['open', 'paid', 'sent']),
+        text: schema.text(),
+        lines: addWinsMap(counter()),
+        members: addWinsMap(addWinsSet(z.uuid())),
+      },
+    }),
+    payment: entity({ fields: { cents: counter(), tags: addWinsSet() }, consistency: 'strong' }),
+    ticket: entity({
+      fields: {
+        name: lastWriterWins(),
+        left: boundedCounter({ min: 0, max: 9, escrowLease: { millis: 60_000 } }),
+      },
+    }),
+    setting: entity({ fields: { value: lastWriterWins() } }),
+    hit: entity({ fields: { count: counter() } }),
+  },
+});
+
+/** Two regions in memory. */
+interface System {
+  readonly servers: MemoryApiServers;
+  readonly us: RegionClient;
+  readonly eu: RegionClient;
+}
+
+async function startSystem(limits = {}): Promise<System> {
+  const servers = await MemoryApiServers.started([], { us: types, eu: types }, limits);
+  const connect = async (region: string): Promise<RegionClient> =>
+    createRegionClient({ region, url: (await servers.listen(region)).base });
+  return { servers, us: await connect('us'), eu: await connect('eu') };
+}
+
+async function stopSystem({ servers, us, eu }: System): Promise<void> {
+  for (const client of [us, eu]) client.close();
+  await servers.stop();
+}
+
+const directory = mkdtempSync(join(tmpdir(), 'atoll-transfer-'));
+const [inputPath, rejectedPath] = [join(directory, 'input'), join(directory, 'rejected')];
+let system: System;
+beforeAll(async () => {
+  system = await startSystem();
+}, apiServerStartMillisMax);
+afterEach(() => {
+  system.servers.heal();
+  vi.restoreAllMocks();
+});
+afterAll(async () => {
+  rmSync(directory, { recursive: true });
+  await stopSystem(system);
+}, apiServerStartMillisMax);
+
+/** Runs `atoll …` with one endpoint. */
+async function atoll(args: readonly string[], { region, url } = system.us, streams: Partial<Streams> = {}) {
+  let code: number | undefined;
+  const printed = { out: '', err: '' };
+  const program = buildProgram({
+    streams: { out: (text) => (printed.out += text), err: (text) => (printed.err += text), ...streams },
+    signalExitCode: () => undefined,
+    onExit: (exitCode) => (code = exitCode),
+  });
+  await program.parseAsync([...args, '--endpoint', `${region}=${url}`], { from: 'user' });
+  return { code, ...printed, bad: printed.err.split('\n').filter((line) => line.startsWith('line ')) };
+}
+
+const jsonLines = (lines: readonly Json[]): string =>
+  lines.map((line) => `${JSON.stringify(line)}\n`).join('');
+
+function importInto(type: string, input: string | Buffer | readonly Json[], flags = '', region = system.us) {
+  writeFileSync(inputPath, typeof input === 'string' || Buffer.isBuffer(input) ? input : jsonLines(input));
+  const args = ['import', type, inputPath, '--rejected', rejectedPath, ...flags.split(' ').filter(Boolean)];
+  return atoll(args, region);
+}
+
+const valueOf = async (type: string, id: string, region = system.us): Promise<JsonObject | null> =>
+  (await region.read({ type, id })).value;
+
+function change(region: RegionClient, type: string, id: string, ...operations: FieldOperation[]) {
+  const mutationId = newMutationId(region.region);
+  return retryRead(() => region.change({ type, id }, { operations }, { mutationId }));
+}
+
+const converge = ({ us, eu } = system) => awaitConvergence([us, eu], apiServerStartMillisMax);
+const numbers = (length: number): number[] => Array.from({ length }, (_, index) => index);
+const summary = (created: number, changed: number, unchanged: number, rejected: number) =>
+  expect.stringContaining(
+    `: ${created} created, ${changed} changed, ${unchanged} unchanged, ${rejected} rejected`,
+  );
+
+describe('atoll import', () => {
+  it('creates entities from exported and flat lines, and changes nothing when it is repeated', async () => {
+    const lines: Json[] = [
+      { id: 'a', value: { votes: 5 } },
+      { id: 17, votes: 2, tags: null },
+      { id: 'empty' },
+    ];
+    expect(await importInto('card', lines)).toMatchObject({ code: 0, out: summary(3, 0, 0, 0) });
+    expect(await importInto('card', lines)).toMatchObject({ code: 0, out: summary(0, 0, 3, 0) });
+    const values = await Promise.all(['a', '17', 'empty'].map((id) => valueOf('card', id)));
+    expect(values).toMatchObject([{ votes: 5 }, { votes: 2, tags: [] }, { votes: 0 }]);
+  });
+
+  it('reports each bad line, writes it to the rejected file, and imports the others', async () => {
+    const bad: readonly (readonly [string, string])[] = [
+      ['{"id":"b"', 'not JSON'],
+      ['[1]', 'expected a JSON object, got [1]'],
+      ['{"votes":1}', 'there is no id'],
+      ['{"id":".."}', 'the id "..": An id cannot be'],
+      ['{"id":9007199254740993}', 'the id must be a string, or'],
+      [
+        '{"id":"b","colour":1,"constructor":1}',
+        'field "colour": card has no such field; field "constructor"',
+      ],
+      ['{"id":"b","votes":1,"title":7}', 'field "title": '],
+      ['{"id":"b","votes":"7"}', 'field "votes": expected a whole number'],
+      ['{"id":"b","price":1e999}', 'field "price": a number has more digits'],
+      ['{"id":"b","value":{"extra":[0.12345678901234567890123]}}', 'field "extra": a number has more digits'],
+      ['{"id":"b2","votes":1,"title":"\\u0000"}', 'field "title": The text holds U+0000'],
+      [`{"id":"b","extra":${'['.repeat(50_000)}${']'.repeat(50_000)}}`, 'JSON may nest 64 levels'],
+      [`{"id":"b3","extra":"${'x'.repeat(9_000_000)}"}`, 'a value has more than'],
+      ['{"id":"b","title":"\xe4"}', 'the text is not UTF-8'],
+    ];
+    const badText = bad.map(([line]) => `${line}\n`).join('');
+    const input = Buffer.from(`{"id":"before"}\r\n\n${badText}{"id":"after"}`, 'latin1');
+    const result = await importInto('card', input);
+    expect(result.bad).toEqual(bad.map(([, why], at) => expect.stringContaining(`line ${at + 3}: ${why}`)));
+    expect(result).toMatchObject({ code: 1, out: summary(2, 0, 0, bad.length) });
+    expect(readFileSync(rejectedPath, 'latin1') === badText).toBe(true);
+    expect(await valueOf('card', 'b')).toBeNull();
+  });
+
+  it('changes an entity that has other values only with --update, and only in the named fields', async () => {
+    await importInto('card', [{ id: 'u', title: 'Old', votes: 5, tags: ['a', 'b'], state: 'closed' }]);
+    const lines = [{ id: 'u', votes: 3, tags: ['b', 'c'] }];
+    expect((await importInto('card', lines)).bad).toEqual([
+      'line 1: "u" exists with other values (votes, tags); add --update to change it',
+    ]);
+    expect(await importInto('card', lines, '--update')).toMatchObject({ code: 0, out: summary(0, 1, 0, 0) });
+    expect((await importInto('card', [{ id: 'u', votes: 9, state: 'open' }], '--update')).bad).toEqual([
+      'line 1: field "state": it only advances, and is "closed" now',
+    ]);
+    expect(await valueOf('card', 'u')).toMatchObject({ title: 'Old', votes: 3, tags: ['b', 'c'] });
+  });
+
+  it('keeps what a client has changed since an earlier run, and creates a deleted entity again', async () => {
+    const lines = ['edited', 'deleted'].map((id) => ({ id, votes: 5 }));
+    await importInto('card', lines);
+    await change(system.us, 'card', 'edited', { field: 'votes', op: 'increment', by: -5 });
+    await system.us.remove({ type: 'card', id: 'deleted' }, { mutationId: newMutationId('us') });
+    expect(await importInto('card', lines)).toMatchObject({ code: 1, out: summary(1, 0, 0, 1) });
+    expect(await valueOf('card', 'edited')).toMatchObject({ votes: 0 });
+    expect(await valueOf('card', 'deleted')).toMatchObject({ votes: 5 });
+  });
+
+  it('takes the first line of an id, and with --update the last one', async () => {
+    const lines = [1, 1, 2, 3].map((votes) => ({ id: 'twice', votes }));
+    expect((await importInto('card', lines)).out).toEqual(summary(1, 0, 1, 2));
+    expect(await valueOf('card', 'twice')).toMatchObject({ votes: 1 });
+    expect((await importInto('card', lines, '--update')).out).toEqual(summary(0, 2, 2, 0));
+    expect(await valueOf('card', 'twice')).toMatchObject({ votes: 3 });
+  });
+
+  it('can be repeated if the schema changes a value', async () => {
+    const lines = [{ id: 'trimmed', title: ' Tea ', votes: 1 }];
+    await importInto('card', lines);
+    expect(await importInto('card', lines)).toMatchObject({ code: 0, out: summary(0, 0, 1, 0) });
+    expect(await valueOf('card', 'trimmed')).toMatchObject({ title: 'Tea', votes: 1 });
+  });
+
+  it('tells an exported line from a field with the name "value"', async () => {
+    await importInto('setting', [
+      { id: 'flat', value: { on: true } },
+      { id: 'exported', value: { value: { on: true } } },
+    ]);
+    for (const id of ['flat', 'exported'])
+      expect(await valueOf('setting', id)).toEqual({ value: { on: true } });
+  });
+
+  it.each(['us', 'eu'] as const)('writes a strong type in %s, also with several changes', async (name) => {
+    const lines = numbers(8).map((at) => ({ id: `${name}${at}`, cents: 7, tags: numbers(at ? 1 : 2_100) }));
+    const imported = () => importInto('payment', lines, '', system[name]);
+    expect(await imported()).toMatchObject({ code: 0, out: summary(8, 0, 0, 0) });
+    expect(await imported()).toMatchObject({ code: 0, out: summary(0, 0, 8, 0) });
+  });
+
+  it('writes a counter with an escrow lease, which changes without other fields', async () => {
+    const imported = (left: number) => importInto('ticket', [{ id: 't', name: 'Gala', left }], '--update');
+    expect(await imported(8)).toMatchObject({ bad: [], out: summary(1, 0, 0, 0) });
+    expect(await imported(1)).toMatchObject({ bad: [], out: summary(0, 1, 0, 0) });
+    expect(await valueOf('ticket', 't')).toMatchObject({ name: 'Gala', left: { value: 1 } });
+  });
+
+  it('counts once if another region has imported the line, and does not write while that is unknown', async () => {
+    const lines = [{ id: 'both', votes: 5 }];
+    await converge();
+    system.servers.cut();
+    expect((await importInto('card', lines, '--alone', system.eu)).code).toBe(0);
+    expect(await importInto('card', lines, '--max-wait 100')).toMatchObject({
+      code: 5,
+      err: expect.stringMatching(/too_stale.* eu\b.*\n.*add --alone/),
+    });
+    system.servers.heal();
+    expect(await importInto('card', lines)).toMatchObject({ code: 0, out: summary(0, 0, 1, 0) });
+    expect(await valueOf('card', 'both')).toMatchObject({ votes: 5 });
+  });
+
+  it('reads standard input, and writes before it has read everything', async () => {
+    async function* input(): AsyncGenerator<Buffer> {
+      yield Buffer.from(`${jsonLines(numbers(500).map((at) => ({ id: `in${at}`, votes: 1 })))}{"id":`);
+      await expect.poll(() => valueOf('card', 'in499')).not.toBeNull();
+      yield Buffer.from('"in500"}');
+    }
+    vi.spyOn(process, 'stdin', 'get').mockReturnValue(Readable.from(input()) as typeof process.stdin);
+    const { out } = await atoll(['--output', 'json', 'import', 'card']);
+    expect(JSON.parse(out)).toEqual({ created: 501, changed: 0, unchanged: 0, rejected: 0 });
+  });
+
+  it('stops at a line that has no end', async () => {
+    const { code, err } = await importInto('card', `\n${'x'.repeat(17 * 1024 * 1024)}`);
+    expect([code, err]).toEqual([1, expect.stringContaining('error: line 2 has more than')]);
+  });
+
+  it.each([
+    [['cards', inputPath], 'there is no entity type cards; the types are'],
+    [['card', join(directory, 'missing')], 'cannot read'],
+    [['card', directory], 'it is a directory'],
+    [['card', inputPath, '--rejected', join(inputPath, 'x')], 'cannot write'],
+    [['card', inputPath, '--rejected', inputPath], '--rejected must name another file'],
+  ])('refuses wrong arguments, and keeps the input (%#)', async (args, message) => {
+    writeFileSync(inputPath, '{"id":"kept"}');
+    expect(await atoll(['import', ...args])).toMatchObject({
+      code: 2,
+      err: expect.stringContaining(message),
+    });
+    expect(readFileSync(inputPath, 'utf8')).toBe('{"id":"kept"}');
+  });
+});
+
+describe('atoll import --csv', () => {
+  it('reads each cell by the type of its field', async () => {
+    const rows = [
+      '\ufeff"id",title,price,paid,extra,done,votes,tags,state,old',
+      '007,2024,12.50,f,"{""a"": 1}",t,-3,"[""x""]",closed,1e999',
+      'c2,"",,,plain,"",,,,',
+      'c3,t,1e-07,true,,f,0,[],open,',
+    ];
+    expect(await importInto('card', rows.join('\r\n'), '--csv --ignore old')).toMatchObject({ code: 0 });
+    expect(await Promise.all(['007', 'c2', 'c3'].map((id) => valueOf('card', id)))).toMatchObject([
+      { title: '2024', price: 12.5, paid: false, extra: { a: 1 }, done: true, votes: -3, tags: ['x'] },
+      { title: '', price: null, paid: null, extra: 'plain', done: false, votes: 0, tags: [] },
+      { title: 't', price: 1e-7, paid: true, extra: null, state: 'open' },
+    ]);
+  });
+
+  it('names the lines of the file, also after quoted line breaks, and writes rejected rows as CSV', async () => {
+    const [header, good] = ['id,title,votes\n', 'l1,"a\r\n\n""b""\nc",1\n\n'];
+    const bad = ['l2,"a\nb",many\n', 'l3,12" pipe,1\n', 'l4,a\n', 'l5,a,9007199254740993\n', ',a,1\n'];
+    const unclosed = 'l7,"open,1\nl8,a,1\n';
+    const result = await importInto('card', `${header}${good}${bad.join('')}l6,a,1\n${unclosed}`, '--csv');
+    expect(result.bad).toEqual(
+      [
+        'line 7: field "votes": expected a whole number',
+        'line 9: a quote in cell 2 is misplaced',
+        'line 10: expected 3 cells, as in the header, got 2',
+        'line 11: field "votes": a number has more digits',
+        'line 12: there is no id',
+        'line 14: a quote in cell 2 is not closed',
+      ].map((start) => expect.stringContaining(start)),
+    );
+    expect(result.out).toEqual(summary(2, 0, 0, 6));
+    expect(readFileSync(rejectedPath, 'utf8')).toBe(header + bad.join('') + unclosed);
+    expect(await valueOf('card', 'l1')).toMatchObject({ title: 'a\r\n\n"b"\nc' });
+  });
+
+  it.each([
+    ['id,colour', 'card has no field "colour"; rename the column, or name it in --ignore'],
+    ['id;votes', 'the header has no column "id": "id;votes"'],
+    ['id,votes,votes', 'the header has the column "votes" twice'],
+  ])('refuses the header %s', async (header, message) => {
+    const result = await importInto('card', `${header}\nh,1\n`, '--csv');
+    expect(result).toMatchObject({ code: 2, err: expect.stringContaining(`error: ${message}`) });
+  });
+});
+
+describe('an import whose requests fail', () => {
+  /** Imports one card through a client whose batches pass `around`. */
+  async function importCard(line: JsonObject, around: (send: () => Promise<void>) => Promise<void>) {
+    const region: RegionClient = {
+      ...system.us,
+      async batch(changes, options) {
+        const sent = Promise.withResolvers<Awaited<ReturnType<RegionClient['batch']>>>();
+        await around(async () => sent.resolve(await system.us.batch(changes, options)));
+        return sent.promise;
+      },
+    };
+    const type = (await region.types()).find(({ name }) => name === 'card')!;
+    const counts = { created: 0, changed: 0, unchanged: 0, rejected: 0 };
+    const input = Readable.from([Buffer.from(JSON.stringify(line))]);
+    await importEntities(readJsonLines(input, { type, ignored: [] }), {
+      region,
+      writer: new ValueWriter({ region, type, isAlone: false, maxWaitMillis: apiServerStartMillisMax }),
+      updates: false,
+      counts,
+      onHeader: () => Promise.resolve(),
+      onRejected: () => Promise.resolve(),
+    });
+    return counts;
+  }
+
+  it('counts once if a response is lost', async () => {
+    let batches = 0;
+    const counts = await importCard({ id: 'lost', votes: 5 }, async (send) => {
+      await send();
+      if ((batches += 1) === 1) throw new NoResponse('the connection was closed', true);
+    });
+    expect([counts.created, await valueOf('card', 'lost')]).toMatchObject([1, { votes: 5 }]);
+  });
+
+  it('does not write over a client that is faster', async () => {
+    const counts = await importCard({ id: 'race', votes: 5 }, async (send) => {
+      await change(system.us, 'card', 'race', { field: 'votes', op: 'increment', by: 1 });
+      await send();
+    });
+    expect([counts.rejected, await valueOf('card', 'race')]).toMatchObject([1, { votes: 1 }]);
+  });
+
+  it('is completed by the next run if it ended between the changes of one entity', async () => {
+    const line = { id: 'half', votes: 5, tags: numbers(1_500) };
+    const killed = importCard(line, async (send) => {
+      await send();
+      throw new Error('killed');
+    });
+    await expect(killed).rejects.toThrow('killed');
+    expect((await valueOf('card', 'half'))?.tags).toHaveLength(999);
+    expect(await importInto('card', [line])).toMatchObject({ code: 0, out: summary(0, 1, 0, 0) });
+    expect(await valueOf('card', 'half')).toMatchObject({ votes: 5, tags: { length: 1_500 } });
+  });
+});
+
+describe('atoll export', () => {
+  let empty: System;
+  beforeAll(async () => {
+    empty = await startSystem({ commandQueueMax: 50, commandQueueMin: 50 });
+  }, apiServerStartMillisMax);
+  afterAll(() => stopSystem(empty), apiServerStartMillisMax);
+
+  it('gives empty regions equal values for every built-in policy', async () => {
+    const { us, eu, servers } = system;
+    const member = { op: 'add', element: '018f0000-0000-7000-8000-000000000001' };
+    await change(
+      us,
+      'everything',
+      'full',
+      { field: 'register', op: 'set', value: 'Ada\u0085\n' },
+      { field: 'counter', op: 'increment', by: -7 },
+      { field: 'grown', op: 'increment', by: 3 },
+      { field: 'units', op: 'increment', by: 40 },
+      { field: 'seats', op: 'spend', by: 2 },
+      ...numbers(900).map((element) => ({ field: 'removeWins', op: 'add', element })),
+      { field: 'flag', op: 'enable' },
+      { field: 'highest', op: 'raise', value: -1.5 },
+      { field: 'lowest', op: 'lower', value: 0 },
+      { field: 'status', op: 'advance', to: 'paid' },
+      { field: 'text', op: 'splice', index: 0, delete: 0, insert: 'Tea \u{1f375}' },
+      { field: 'lines', op: 'at', key: 'none', then: { op: 'increment', by: 0 } },
+      { field: 'members', op: 'at', key: 'left', then: member },
+      { field: 'members', op: 'at', key: 'left', then: { ...member, op: 'remove' } },
+    );
+    const tags = numbers(900).map((at) => ({ field: 'addWins', op: 'add', element: `tag ${at}` }));
+    await change(us, 'everything', 'full', ...tags);
+    await change(us, 'everything', 'initial', { field: 'counter', op: 'increment', by: 0 });
+    await change(us, 'everything', 'deleted', { field: 'flag', op: 'enable' });
+    await us.remove({ type: 'everything', id: 'deleted' }, { mutationId: newMutationId('us') });
+    servers.cut();
+    for (const region of [us, eu])
+      await change(region, 'everything', 'full', { field: 'siblings', op: 'set', value: region.region });
+    servers.heal();
+    await converge();
+
+    const exported = await atoll(['export', 'everything']);
+    expect(exported).toMatchObject({ code: 0, err: expect.stringContaining('exported 2 entities') });
+    const [full] = exported.out.split('\n');
+    expect(JSON.parse(full ?? '')).toMatchObject({
+      id: 'full',
+      value: { siblings: { siblings: ['eu', 'us'] }, seats: { value: -2 }, members: { left: [] } },
+    });
+    const imported = () => importInto('everything', exported.out, '', empty.eu);
+    expect(await imported()).toMatchObject({ bad: [], out: summary(2, 0, 0, 0) });
+    expect(await imported()).toMatchObject({ bad: [], out: summary(0, 0, 2, 0) });
+    await converge(empty);
+    for (const region of [empty.us, empty.eu])
+      expect((await atoll(['export', 'everything'], region)).out).toBe(exported.out);
+  });
+
+  it('writes all pages of an import that overloaded the region, and stops when its reader is gone', async () => {
+    const lines = numbers(1_100).map((at) => ({ id: String(10_000 + at), value: { count: at } }));
+    expect(await importInto('hit', lines, '', empty.us)).toMatchObject({ code: 0 });
+    expect(await empty.us.text('/metrics')).toMatch(/^atoll_requests_refused_total\S* [1-9]/m);
+    expect((await atoll(['export', 'hit'], empty.us)).out).toBe(jsonLines(lines));
+
+    const reader = new AbortController();
+    const flush = async (): Promise<void> => reader.abort();
+    const { code, out } = await atoll(['export', 'hit'], empty.us, { flush, readerGone: reader.signal });
+    expect([code, out]).toEqual([0, jsonLines(lines.slice(0, 1_000))]);
+  });
+});
