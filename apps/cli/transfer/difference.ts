@@ -41,26 +41,30 @@ export function difference(
   present: JsonObject | null,
   wanted: WantedValue,
 ): Difference {
-  const rounds = new Map<number, FieldOperation[]>();
-  const add = (field: string, { operation, round }: Step): void => {
-    if (!rounds.has(round)) rounds.set(round, []);
-    rounds.get(round)?.push({ field, ...operation });
-  };
+  const written: FieldSteps[] = [];
   const left: LeftField[] = [];
   for (const field of Object.keys(wanted.value)) {
     try {
-      for (const step of stepsOfField(type, field, present, wanted)) add(field, step);
+      written.push([field, stepsOfField(type, field, present, wanted)]);
     } catch (error) {
       if (!(error instanceof UnreachableValue)) throw error;
       left.push({ field, reason: error.message });
     }
   }
-  if (present === null && rounds.size === 0) {
+  if (present === null && written.every(([, steps]) => steps.length === 0)) {
     const [field, steps] = creationOfEntity(type);
     if (steps.length === 0) left.push({ field, reason: cannotCreate });
-    for (const step of steps) add(field, step);
+    written.push([field, steps]);
   }
-  const changes = [...rounds].sort(([a], [b]) => a - b).flatMap(([, operations]) => split(operations));
+  // Small fields come first. If a schema refuses one of them, nothing is stored.
+  const steps = written
+    .sort(([, a], [, b]) => a.length - b.length)
+    .flatMap(([field, own]) =>
+      own.map(({ operation, round }) => ({ operation: { field, ...operation }, round })),
+    );
+  const changes = [...Map.groupBy(steps, ({ round }) => round)]
+    .sort(([a], [b]) => a - b)
+    .flatMap(([, ofRound]) => split(ofRound.map(({ operation }) => operation)));
   return { changes, left };
 }
 
@@ -70,8 +74,10 @@ interface Step {
   readonly round: number;
 }
 
+type FieldSteps = readonly [field: string, steps: readonly Step[]];
+
 /** A counter with an escrow lease changes without other fields. */
-const leaseRound = -1;
+const leaseRound = Infinity;
 
 const step = (operation: Operation, round = 0): Step => ({ operation, round });
 
@@ -273,11 +279,11 @@ function isWithinPair(text: string, index: number): boolean {
 }
 
 /** The field that creates an entity with the fewest operations; any field and no steps if none can. */
-function creationOfEntity({ fields }: EntityTypeDescription): readonly [string, readonly Step[]] {
+function creationOfEntity({ fields }: EntityTypeDescription): FieldSteps {
   const candidates = Object.entries(fields).map(
     ([name, { policy, declaredIn }]) => [name, declaredIn ? [] : creationOf(policy as JsonObject)] as const,
   );
-  const cost = ([, steps]: (typeof candidates)[number]): number => steps.length || operationsMax;
+  const cost = ([, steps]: FieldSteps): number => steps.length || operationsMax;
   return candidates.reduce((best, candidate) => (cost(candidate) < cost(best) ? candidate : best));
 }
 

@@ -109,5 +109,7 @@ function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions)
 async function isWrittenOnlyBy(note: string, entity: ListedEntity, region: RegionClient): Promise<boolean> {
   const { entries, next } = await region.history(entity, { limit: recentEventsMax });
   const last = entries.find(({ caller }) => caller !== null);
-  return last === undefined ? next === null : last.note === note || last.kind === 'delete';
+  if (last === undefined) return next === null;
+  // If a delete is the newest event, a concurrent write has survived it.
+  return last.note === note || (last.kind === 'delete' && last !== entries[0]);
 }

@@ -37,6 +37,7 @@ export interface InputFormat {
 /** Four times the limit of an entity. Without a limit, a file that lacks line breaks would fill the memory. */
 const lineBytesMax = 16 * 1024 * 1024;
 const [lineFeed, quote] = [0x0a, 0x22];
+const whitespace = Buffer.from(' \t\r\n');
 const byteOrderMark = Buffer.from('\ufeff');
 
 class BadLine extends Error {}
@@ -54,7 +55,8 @@ export async function* readJsonLines(
     if (isBlank(line)) continue;
     yield readLine(line, (text) => {
       const json = readJson(text);
-      if (json instanceof SyntaxError) throw new BadLine(`not JSON: ${json.message}`);
+      if (json instanceof SyntaxError)
+        throw new BadLine(`not JSON: ${text.includes('{') ? json.message : 'for CSV, add --csv'}`);
       if (!isObject(json)) throw new BadLine(`expected a JSON object, got ${preview(json)}`);
       const { id, ...rest } = json;
       const isExported = isExportedValue(type, rest);
@@ -227,7 +229,7 @@ function hasExactNumbers(json: Json): boolean {
 }
 
 function isBlank({ bytes }: RawLine): boolean {
-  return bytes.every((byte) => byte === lineFeed || byte === 0x0d);
+  return bytes.every((byte) => whitespace.includes(byte));
 }
 
 /** `readline` has no limit, replaces bytes that are not UTF-8, and also splits at characters that values may contain. */

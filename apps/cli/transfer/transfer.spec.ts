@@ -149,6 +149,7 @@ describe('atoll import', () => {
   it('reports each bad line, writes it to the rejected file, and imports the others', async () => {
     const bad: readonly (readonly [string, string])[] = [
       ['{"id":"b"', 'not JSON'],
+      ['id,votes', 'not JSON: for CSV, add --csv'],
       ['[1]', 'expected a JSON object, got [1]'],
       ['{"votes":1}', 'there is no id'],
       ['{"id":".."}', 'the id "..": An id cannot be'],
@@ -158,6 +159,7 @@ describe('atoll import', () => {
         'field "colour": card has no such field; field "constructor"',
       ],
       ['{"id":"b","votes":1,"title":7}', 'field "title": '],
+      [JSON.stringify({ id: 'b', tags: numbers(1_001), price: 'high' }), 'field "price": '],
       ['{"id":"b","votes":"7"}', 'field "votes": expected a whole number'],
       ['{"id":"b","price":1e999}', 'field "price": a number has more digits'],
       ['{"id":"b","value":{"extra":[0.12345678901234567890123]}}', 'field "extra": a number has more digits'],
@@ -198,6 +200,17 @@ describe('atoll import', () => {
     expect(await valueOf('card', 'deleted')).toMatchObject({ votes: 5 });
   });
 
+  it('keeps a write that has survived a concurrent delete', async () => {
+    const { us, eu, servers } = system;
+    await importInto('card', [{ id: 'survivor', votes: 5 }]);
+    await converge();
+    servers.cut();
+    await change(us, 'card', 'survivor', { field: 'votes', op: 'increment', by: 1 });
+    await eu.remove({ type: 'card', id: 'survivor' }, { mutationId: newMutationId('eu') });
+    servers.heal();
+    expect((await importInto('card', [{ id: 'survivor', votes: 5 }])).out).toEqual(summary(0, 0, 0, 1));
+  });
+
   it('takes the first line of an id, and with --update the last one', async () => {
     const lines = [1, 1, 2, 3].map((votes) => ({ id: 'twice', votes }));
     expect((await importInto('card', lines)).out).toEqual(summary(1, 0, 1, 2));
@@ -234,6 +247,14 @@ describe('atoll import', () => {
     expect(await imported(8)).toMatchObject({ bad: [], out: summary(1, 0, 0, 0) });
     expect(await imported(1)).toMatchObject({ bad: [], out: summary(0, 1, 0, 0) });
     expect(await valueOf('ticket', 't')).toMatchObject({ name: 'Gala', left: { value: 1 } });
+  });
+
+  it('writes a bounded counter again after a delete', async () => {
+    const imported = () => importInto('ticket', [{ id: 'again', left: 4 }]);
+    await imported();
+    await system.us.remove({ type: 'ticket', id: 'again' }, { mutationId: newMutationId('us') });
+    expect(await imported()).toMatchObject({ bad: [], out: summary(1, 0, 0, 0) });
+    expect(await valueOf('ticket', 'again')).toMatchObject({ left: { value: 4 } });
   });
 
   it('counts once if another region has imported the line, and does not write while that is unknown', async () => {

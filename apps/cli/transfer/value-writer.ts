@@ -179,12 +179,13 @@ export class ValueWriter {
     if (transient.length === jobs.length) throw new RequestRefused(transient[0] as Problem);
   }
 
-  /** A region refuses a whole request that is too large or has one malformed part. Halving finds that part. */
+  /** A region refuses a whole request that is too large, or has one malformed part or quarantined entity. Halving finds it. */
   private async inHalves(jobs: readonly Job[], work: (some: readonly Job[]) => Promise<void>): Promise<void> {
     try {
       await work(jobs);
     } catch (error) {
-      if (!(error instanceof BatchTooLarge) && !isAboutBody(error)) throw error;
+      const isQuarantined = error instanceof RequestRefused && error.code === 'entity_quarantined';
+      if (!(error instanceof BatchTooLarge) && !isAboutBody(error) && !isQuarantined) throw error;
       const job = jobs[0] as Job;
       if (jobs.length > 1)
         for (const half of slices(jobs, Math.ceil(jobs.length / 2))) await this.inHalves(half, work);
