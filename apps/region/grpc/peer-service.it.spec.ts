@@ -1,5 +1,4 @@
 import 'reflect-metadata';
-import { createServer, type AddressInfo } from 'node:net';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Transport, type GrpcOptions } from '@nestjs/microservices';
@@ -16,6 +15,7 @@ import {
 } from '@atoll/adapters/grpc/peer-definition.js';
 import { peerRules } from '@atoll/adapters/grpc/peer-rules.js';
 import { peerService, type PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
+import { freePort } from '@atoll/test/api/free-port.js';
 
 const secrets = {
   regions: new Map(['us', 'eu'].map((region) => [region, [Buffer.alloc(32, 1)]])),
@@ -24,14 +24,6 @@ const secrets = {
 
 @Module({})
 class Application {}
-
-async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((done) => server.listen(0, '127.0.0.1', done));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((done) => server.close(done));
-  return port;
-}
 
 it("serves peers on the gRPC server that Nest makes for the region's own services", async () => {
   const url = `127.0.0.1:${await freePort()}`;

@@ -1,4 +1,3 @@
-import { createServer, type AddressInfo } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import {
@@ -14,6 +13,7 @@ import {
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { PeerUnavailable, type Heartbeat } from '@atoll/engine/ports/peers.js';
+import { freePort } from '@atoll/test/api/free-port.js';
 import type { Member, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
@@ -40,17 +40,6 @@ const fetchMillisMax = 1500;
 /** Longer than a test: a call that fails has another reason. */
 const forwardMillisMax = 600_000;
 
-/** Binds and releases ports. Another process could take one before the test does. */
-async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer());
-  await Promise.all(
-    servers.map((server) => new Promise<void>((done) => server.listen(0, '127.0.0.1', done))),
-  );
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(servers.map((server) => new Promise((done) => server.close(done))));
-  return ports;
-}
-
 interface GrpcHarness extends PeersHarness {
   /** Like `join`, with other secrets or other endpoints. */
   joinAs(
@@ -67,7 +56,7 @@ interface GrpcHarness extends PeersHarness {
 }
 
 async function openHarness(): Promise<GrpcHarness> {
-  const ports = await freePorts(regions.length * 2);
+  const ports = await Promise.all(Array.from({ length: regions.length * 2 }, freePort));
   const address = (region: string, place: number): string =>
     `127.0.0.1:${ports[regions.findIndex((known) => known === region) * 2 + place]}`;
   const all = new Map<string, readonly string[]>(
@@ -382,13 +371,13 @@ describe('peers behind a slow link', () => {
 
   beforeEach(async () => {
     harness = await openHarness();
-    const [kafka, grpc] = await freePorts(2);
+    const [kafka, grpc] = [await freePort(), await freePort()];
     const target = { host: '127.0.0.1', port: Number(harness.address('us', 0).split(':')[1]) };
     link = await startRegionLink({
       from: 'eu',
       to: 'us',
-      kafka: { port: kafka!, target },
-      grpc: { port: grpc!, target },
+      kafka: { port: kafka, target },
+      grpc: { port: grpc, target },
       delay: { oneWayMillis: 20 },
     });
     endpoints = new Map([['us', [`127.0.0.1:${grpc}`]]]);

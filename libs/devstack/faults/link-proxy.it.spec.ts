@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from 'vitest';
+import { freePort } from '@atoll/test/api/free-port.js';
 import { flowBytesMax } from './flow.js';
 import { startRegionLink, type RegionLink } from './region-link.js';
 
@@ -76,15 +77,6 @@ async function linkTo(
   });
   opened.push(link);
   return { link, accepted, port };
-}
-
-async function freePort(): Promise<number> {
-  const probe = createServer().listen(0, '127.0.0.1');
-  await once(probe, 'listening');
-  const { port } = probe.address() as AddressInfo;
-  probe.close();
-  await once(probe, 'close');
-  return port;
 }
 
 const echo = (socket: Socket): void => void socket.pipe(socket);
