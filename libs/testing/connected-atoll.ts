@@ -9,7 +9,7 @@ import {
   removeRegion,
   type RegionClient,
 } from '@atoll/client/admin';
-import { combineRegions } from '@atoll/client/internal';
+import { combineRegions, retryRead } from '@atoll/client/internal';
 
 /** Regions that are running, wherever that is. `D` is the type of the declaration. */
 export interface ConnectedAtoll<D = unknown, Region extends string = string> {
@@ -25,7 +25,10 @@ export interface ConnectedAtoll<D = unknown, Region extends string = string> {
    * @throws NotConverged with what is missing, after `withinMillis`; default 30 000
    */
   converged(options?: { readonly withinMillis?: number }): Promise<void>;
-  /** Makes a region the leader of all strong types, without losing a write. All regions must be connected. */
+  /**
+   * Makes a region the leader of all strong types, without losing a write. All regions must be connected. It continues after
+   * transient errors for 30 s, for example while the first heartbeats after `heal` are on their way.
+   */
   handOver(to: Region): Promise<void>;
   /**
    * Lets a region continue after its database was lost, restored or replaced, like `atoll region join --apply`. Resolves when the
@@ -48,7 +51,11 @@ const readyPollMillis = 100;
 export function connectRegions<D, Region extends string>(
   urls: Readonly<Record<Region, string>>,
   token: string | undefined,
-): { readonly atoll: ConnectedAtoll<D, Region>; readonly close: () => void } {
+): {
+  readonly atoll: ConnectedAtoll<D, Region>;
+  readonly regionClients: readonly RegionClient[];
+  readonly close: () => void;
+} {
   const regions = Object.keys(urls) as Region[];
   const regionClients = regions.map((region) =>
     createRegionClient({ region, url: urls[region], ...(token !== undefined && { token }) }),
@@ -73,7 +80,7 @@ export function connectRegions<D, Region extends string>(
         if (quarantined)
           throw new NotConverged(`${quarantined.region} has quarantined ${quarantined.events.join(', ')}`);
       },
-      handOver: async (to) => void (await handOverAll(clientOf(to), regionClients)),
+      handOver: async (to) => void (await retryRead(() => handOverAll(clientOf(to), regionClients))),
       async join(region) {
         const client = clientOf(region);
         await joinRegion(client, { dryRun: false });
@@ -94,6 +101,7 @@ export function connectRegions<D, Region extends string>(
       },
       everywhere: (work) => Promise.all(regions.map((region) => work(sessions[region], region))),
     },
+    regionClients,
     close: () => {
       for (const client of clients) client.close();
     },

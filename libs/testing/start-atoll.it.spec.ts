@@ -43,6 +43,15 @@ describe('regions of a test', () => {
     expect(await views()).toEqual([3, 3]);
   });
 
+  // Before any kill: a new process can be ready while the leases of the killed one run, and is briefly not ready when they end.
+  it('do not respond while they are paused', async () => {
+    await atoll.pause('us');
+    const signal = AbortSignal.timeout(500);
+    await expect(fetch(`${atoll.regions.us}/readyz`, { signal })).rejects.toThrow(/timeout/);
+    await atoll.start('us');
+    expect((await fetch(`${atoll.regions.us}/readyz`)).status).toBe(200);
+  });
+
   it('keep what they acknowledged when they are killed and started again', async () => {
     const [before] = await views();
     await view('us', 10);
@@ -50,14 +59,6 @@ describe('regions of a test', () => {
     await expect(fetch(atoll.regions.us)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } });
     await atoll.start('us');
     expect((await views())[0]).toBe(Number(before) + 10);
-  });
-
-  it('do not respond while they are paused', async () => {
-    await atoll.pause('us');
-    const signal = AbortSignal.timeout(500);
-    await expect(fetch(`${atoll.regions.us}/readyz`, { signal })).rejects.toThrow(/timeout/);
-    await atoll.start('us');
-    expect((await fetch(`${atoll.regions.us}/readyz`)).status).toBe(200);
   });
 
   it('stay connected to each other when one is cut off from its clients', async () => {

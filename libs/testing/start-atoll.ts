@@ -1,12 +1,15 @@
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { awaitHealth } from './await-health.js';
 import { connectRegions, type ConnectedAtoll } from './connected-atoll.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
 import { startLocalRegions } from './local-regions.js';
 import { startRegionContainers } from './region-containers.js';
-import type { Regions } from './regions.js';
+import { StartFailed, type Regions } from './regions.js';
 
 type DefaultRegion = 'us' | 'eu' | 'ap';
+
+const healthyMillisMax = 120_000;
 
 export interface StartOptions<Region extends string = DefaultRegion> {
   /** The module whose default export is `defineAtoll(…)`: `new URL('../atoll.config.ts', import.meta.url)`, or a path. */
@@ -39,7 +42,8 @@ export interface TestAtoll<D = unknown, Region extends string = DefaultRegion>
   extends Regions<Region>, ConnectedAtoll<D, Region>, AsyncDisposable {}
 
 /**
- * Starts regions, each with its own Postgres and Kafka, on free ports. They end with this process, however it ends.
+ * Starts regions, each with its own Postgres and Kafka, on free ports. Resolves when they are in contact with each other.
+ * They end with this process, however it ends.
  *
  * @throws StartFailed with what to install or to change
  */
@@ -69,11 +73,21 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
             ...serverImages,
           },
         });
-  const { atoll, close } = connectRegions<D, Region>(urls as Readonly<Record<Region, string>>, token);
+  const { atoll, regionClients, close } = connectRegions<D, Region>(
+    urls as Readonly<Record<Region, string>>,
+    token,
+  );
   const stop = async (): Promise<void> => {
     close();
     await controls.stop();
   };
+  const problems = await awaitHealth(regionClients, healthyMillisMax).catch((error: unknown) => [
+    String(error),
+  ]);
+  if (problems.length > 0) {
+    await stop();
+    throw new StartFailed(problems.join('; '));
+  }
   return {
     ...controls,
     ...atoll,

@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAtoll } from '@atoll/client';
 import { createRegionClient, findProblems, NotConverged, type RegionClient } from '@atoll/client/admin';
+import { awaitHealth } from '../await-health.js';
 import type { ConnectedAtoll } from '../connected-atoll.js';
 import { startAtoll, type StartOptions, type TestAtoll } from '../start-atoll.js';
 import { countForks, findDifferences, pagesOf } from './differences.js';
@@ -321,16 +322,10 @@ function firstDetection(
   return first ? { afterMillis: Math.round(first.atMillis - fromMillis), problem: first.problem } : null;
 }
 
-/** Regions that have just started need a moment for their first heartbeats. @throws DrillRefused */
+/** @throws DrillRefused */
 async function requireHealth(regions: readonly RegionClient[]): Promise<void> {
-  const deadline = performance.now() + healthyMillisMax;
-  for (;;) {
-    const { contact, state } = await findProblems(regions);
-    const problems = [...contact, ...state];
-    if (problems.length === 0) return;
-    if (performance.now() > deadline) throw new DrillRefused(problems);
-    await sleep(250);
-  }
+  const problems = await awaitHealth(regions, healthyMillisMax);
+  if (problems.length > 0) throw new DrillRefused(problems);
 }
 
 /**
