@@ -8,7 +8,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, onTestFi
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
 import type { JsonObject } from '@atoll/api/types.js';
-import { createRegionClient, joinRegion, removeRegion } from '@atoll/client/admin';
+import { awaitConvergence, createRegionClient, joinRegion, removeRegion } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';
@@ -19,6 +19,7 @@ import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 
 const names = ['us', 'eu', 'ap'];
 const buildMillisMax = 300_000;
+const convergedMillisMax = 60_000;
 
 let regions: FaultHarness;
 let links: StackLinks;
@@ -27,7 +28,8 @@ const browser = new ConsoleBrowser();
 beforeAll(async () => {
   regions = await openFaultHarness(inject('devStack'), { regions: names, declaration: tourDeclaration });
   links = new StackLinks(regions.stack, {
-    leaseMillis: 500,
+    // Longer than a busy browser takes from one page to the next.
+    leaseMillis: 2_000,
     ...sized({ short: { slowMillis: 30 }, full: {} }),
   });
   const addresses = names.map((region) => ({ region, url: regions.url(region) }));
@@ -46,6 +48,11 @@ beforeEach(async (context) => {
   await release();
   page = await browser.open(context);
 });
+
+/** A page can show what any region has: the one that answers first. */
+async function converged(): Promise<void> {
+  expect(await awaitConvergence(regions.clients, convergedMillisMax)).toEqual([]);
+}
 
 /** Does the step that the page offers, when it is offered. */
 async function choose(name: string): Promise<void> {
@@ -169,7 +176,8 @@ describe('Play', () => {
     // The link was cut by the test before: until eu can ask us for the right, it refuses.
     const buy = page.getByRole('button', { name: 'Buy a tin of tea in eu' });
     const isSold = async (): Promise<boolean> => {
-      if (await buy.isEnabled()) await buy.click();
+      // An earlier click can disable the button at any moment. Without `force`, the click would wait until it is enabled.
+      await buy.click({ force: true });
       return (await page.getByText('0 left').count()) > 0;
     };
     await expect.poll(isSold, { interval: 500 }).toBe(true);
@@ -225,9 +233,9 @@ describe('Play', () => {
     for (const [index, state] of ['Captured', 'Has all changes', 'Refused: no majority'].entries()) {
       await page.locator('.card footer').nth(index).getByText(state).waitFor();
     }
-    expect(await Promise.all(names.map(shownIn))).toEqual(
-      ['by Till 1', 'by Till 1', 'open'].map((text) => ({ '42 €': text })),
-    );
+    await expect
+      .poll(() => Promise.all(names.map(shownIn)))
+      .toEqual(['by Till 1', 'by Till 1', 'open'].map((text) => ({ '42 €': text })));
     await choose('Connect all');
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
     expect(await valuesOf('payment')).toMatchObject(names.map(() => ({ capturedBy: 'Till 1' })));
@@ -304,6 +312,8 @@ describe('Play', () => {
     await page.getByText('us – eu cut').waitFor({ state: 'attached' });
     await regions.stack.link('us', 'eu').heal();
     await release();
+    // The page shows the earlier run for one more frame.
+    await page.getByText('Links cut').first().waitFor({ state: 'detached' });
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Play' }).waitFor();
     await page.getByText('All show the same cart.').waitFor();
     expect(await page.getByText('Links cut').count()).toBe(0);
@@ -341,13 +351,16 @@ describe('Entities', () => {
         body: '{"city":"Rome"}',
       });
     }
+    await converged();
     await page.goto(`${server.url}/entities/profile`);
     await page.getByRole('link', { name: 'ben' }).waitFor();
     await page.keyboard.press('/');
     await page.keyboard.type('ada');
     await page.keyboard.press('Enter');
     await page.getByText('No region has it.').waitFor();
-    expect((await page.locator('td a').allInnerTexts()).slice(0, 3)).toEqual(['ada-1', 'ada-2', 'ben']);
+    await expect
+      .poll(async () => (await page.locator('td a').allInnerTexts()).slice(0, 3))
+      .toEqual(['ada-1', 'ada-2', 'ben']);
     expect(await violations(page)).toEqual([]);
     await page.getByRole('link', { name: 'ada-2' }).click();
     await page.getByRole('row', { name: /^city Rome/ }).waitFor();
@@ -546,7 +559,7 @@ describe('Regions', () => {
   it('says that all is well, or which link is cut', async () => {
     await page.goto(`${server.url}/regions`);
     await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
-    expect(await page.getByRole('cell', { name: 'Nothing waits' }).count()).toBe(6);
+    await expect.poll(() => page.getByRole('cell', { name: 'Nothing waits' }).count()).toBe(6);
     expect(await violations(page)).toEqual([]);
     await regions.stack.link('us', 'eu').cut();
     await regions.stack.link('eu', 'us').cut();
@@ -609,7 +622,7 @@ describe('Regions', () => {
       await page.setViewportSize({ width: 390, height: 844 });
       await page.goto(`${partial.url}/regions`);
       await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
-      expect(await page.locator('td', { hasText: /^ready$/ }).count()).toBe(2);
+      await expect.poll(() => page.locator('td', { hasText: /^ready$/ }).count()).toBe(2);
       expect(await tooWide(page)).toEqual([]);
       expect(await violations(page)).toEqual([]);
 
@@ -635,6 +648,7 @@ async function whileApart(work: () => Promise<void>): Promise<void> {
   await work();
   await links.change({ isCut: false });
   stopWatching();
+  await converged();
 }
 
 /** Cuts all links, and sets a field in each of the regions. */
