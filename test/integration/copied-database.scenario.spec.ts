@@ -6,7 +6,8 @@ import { promisify } from 'node:util';
 import { expect, it, type TestContext } from 'vitest';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { newMutationId, NoResponse, RequestRefused } from '@atoll/client';
-import { createRegionClient, findProblems, handOverAll, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, handOverAll, type RegionClient } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { paceOf } from '@atoll/checkers/workload/progress.js';
 import { atollProgram } from '../../libs/testing/atoll-program.js';
@@ -125,10 +126,9 @@ it.concurrent.for([
           { operations: [{ field: 'count', op: 'increment', by: 1 }] },
           { mutationId: newMutationId(copied) },
         );
-    // A region can be ready before its first heartbeat has arrived, and a planned handover needs that.
-    await until(async () => (await findProblems(harness.clients)).contact.length === 0);
     // As a leader, the region would create events for the clients of other regions.
-    await handOverAll(harness.client(leader), harness.clients);
+    // A planned handover fails until the first heartbeats have arrived, and can lose against a first election.
+    await retryRead(() => handOverAll(harness.client(leader), harness.clients));
     await writeInOriginal();
     const load = await Load.open(later);
     context.onTestFinished(() => load.stop());
@@ -137,6 +137,8 @@ it.concurrent.for([
     await load.untilAllSucceed();
 
     const { copy, postgresUrl } = await startCopy(context, harness, copied);
+    // The snapshot has suspended the original Postgres, which can make requests late. The copy has not run until now.
+    const failuresBefore = load.failures.length;
     const restartAtMillis = performance.now() + copyRunsMillis;
     expect(await watchCopy(copy, ({ code }) => code === stopped.code)).toMatchObject(stopped);
     let isRestarted = false;
@@ -146,7 +148,7 @@ it.concurrent.for([
       const lacking =
         (await writesOf(copied, harness.databaseUrl(copied))) - (await writesOf(copied, postgresUrl));
       expect(lacking > 0, `the copy lacks ${lacking} writes`).toBe(writes);
-      expect(load.failures.filter(({ region }) => region === copied)).toEqual([]);
+      expect(load.failures.slice(failuresBefore).filter(({ region }) => region === copied)).toEqual([]);
 
       await harness.kill(copied, 'postgres');
       await harness.start(copied, 'postgres');

@@ -19,7 +19,8 @@ import { compiledModule, repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
 import { startAtollOnSharedKafka } from './shared-kafka.js';
 
-const millisMax = 300_000;
+/** The groups share the processor: one drill can take 150 s. */
+const millisMax = 600_000;
 const { stepSeconds, perSecond } = sized({
   short: { stepSeconds: 0.5, perSecond: 12 },
   full: { stepSeconds: 5, perSecond: shopUnderLoad.perSecond },

@@ -1,12 +1,12 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, inject, it } from 'vitest';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
+import { awaitConvergence } from '@atoll/client/admin';
 import { invalidRequests } from '../api/invalid-requests.js';
 import { GrpcTestClient } from '../api/grpc-client.js';
 import { sendRequest, stateOf } from '../api/http-client.js';
 import { asGrpcRequest } from '../api/as-grpc-request.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
-import { until } from './until.js';
 
 const types = ['cart', 'record'];
 
@@ -97,10 +97,9 @@ describe('a request that conflicts with stored state is rejected:', () => {
     await patch(us, '/v1/entities/cart/siblings', { slot: 'noon' });
     await patch(eu, '/v1/entities/cart/siblings', { slot: 'one' });
     await regions.heal();
-    const read = async (base: string) =>
-      (await sendRequest(base, { method: 'GET', url: '/v1/entities/cart/siblings' })).body;
+    // Also the write of the test before, which would change the state of eu when it arrives.
+    await awaitConvergence(regions.clients, 60_000);
     for (const base of [us, eu]) {
-      await until(async () => typeof (await read(base)).value.slot === 'object');
       const unchanged = await stateOf(base, types);
       const { status, body } = await patch(base, '/v1/entities/cart/siblings', { slot: 'two' });
       expect([status, body.code, body.errors[0].path]).toEqual([428, 'observed_required', '/slot']);

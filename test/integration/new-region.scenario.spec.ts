@@ -15,8 +15,8 @@ const millisMax = 300_000;
 const pageSize = 500;
 /** The last entities of each page are read: a region that served too early would lack these. */
 const idsPerRead = 25;
-/** Ids of the entities that exist before a region is added. */
-const pages = Array.from({ length: sized({ short: 2, full: 20 }) }, (_, page) =>
+/** Ids of the entities that exist before a region is added. Far more than the load writes during a slow join: 32 events per second. */
+const pages = Array.from({ length: sized({ short: 4, full: 20 }) }, (_, page) =>
   Array.from({ length: pageSize }, (_, index) => `${page * pageSize + index}`),
 );
 

@@ -120,6 +120,10 @@ describe.concurrent('the program of a region', () => {
       body: '{"coupon":"A"}',
     });
     expect(written.status).toBe(200);
+    // A region can be ready while it still connects to Kafka. A stop waits for that, and would be late on a busy machine.
+    const readTopology = async () =>
+      (await sendRequest(http, { method: 'GET', url: '/v1/admin/topology' })).body;
+    await vi.waitFor(async () => expect(await readTopology()).toMatchObject({ isolated: false }), 60_000);
     started.child.kill('SIGTERM');
     expect(await started.exited).toBe(0);
     expect(started.output.out.trim().split('\n')).toHaveLength(1);

@@ -106,11 +106,12 @@ it('is not ready while its database stores nothing, and names the error of Postg
   const write = (): Promise<unknown> =>
     change('ap', 'cart', { field: 'coupon', op: 'set', value: 'x' }, 2_000);
   await expect(write()).rejects.toThrow();
-  const ready = await fetch(new URL('/readyz', suite.url('ap')));
-  expect([ready.status, await ready.text()]).toEqual([
-    503,
-    expect.stringContaining('No space left on device'),
-  ]);
+  const readiness = async () => {
+    const response = await fetch(new URL('/readyz', suite.url('ap')));
+    return [response.status, await response.text()];
+  };
+  // Commits must have failed for a second.
+  await expect.poll(readiness).toEqual([503, expect.stringContaining('No space left on device')]);
   expect((await readTopology(at('ap'))).problem).toContain('No space left on device');
   await vi.waitFor(() => expect(write()).rejects.toMatchObject({ code: 'unavailable' }), patient);
   await execute(url, 'drop trigger full_disk on atoll.event');

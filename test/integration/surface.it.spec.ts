@@ -215,6 +215,8 @@ describe('HTTP and gRPC return the same', () => {
       const { message } = await grpcUs.call(method, {});
       expect(Object.keys(JSON.parse(message.json))).toEqual(Object.keys(await get(us, `/v1/admin/${path}`)));
     }
+    // A region can be ready before it reads its Kafka.
+    await until(async () => (await get(us, '/v1/admin/topology')).isolated === false);
     const topology = await get(us, '/v1/admin/topology');
     expect(topology).toMatchObject({
       region: 'us',

@@ -38,7 +38,9 @@ async function post(
 ): Promise<number> {
   const url = await services.get(region)?.getUrl();
   const headers = { 'content-type': 'application/json', 'idempotency-key': key };
-  return (await fetch(`${url}${path}`, { method: 'POST', headers, body: JSON.stringify(body) })).status;
+  const { status } = await fetch(`${url}${path}`, { method: 'POST', headers, body: JSON.stringify(body) });
+  // The outcome is unknown, so the caller repeats the request with its key. Until then, the units of a checkout stay taken.
+  return status === 503 || status === 504 ? post(region, path, key, body) : status;
 }
 
 const add = (region: Region, cart: string, sku: string, quantity: number) =>
@@ -114,8 +116,8 @@ test('an empty cart creates no order, and lines that were taken out again are no
 
 test('nothing is sold twice, and a checkout without enough units takes none', async () => {
   await atoll.in.eu.stock.change('cup', { field: 'units', op: 'increment', by: 1 });
-  await atoll.converged();
   for (const cart of ['51', '52']) await add('eu', cart, 'cup', 1);
+  await atoll.converged();
   const sold = await Promise.all(['51', '52'].map((cart) => post('eu', `/carts/${cart}/checkout`)));
   expect(sold.sort()).toEqual([201, 409]);
   await atoll.converged();
@@ -139,8 +141,6 @@ test('the stock equals the sum of the orders, although checkouts are sent twice 
     const region = pick(names);
     const status = await post(region, `/carts/${cart}/checkout`, key);
     steps.push(`${cart} with ${key} in ${region}: ${status}`);
-    // The outcome is unknown, and the units stay taken until the request is repeated.
-    if (status === 503 || status === 504) await checkOut(cart, key);
   };
   await Promise.all(
     carts.map(async (cart) => {

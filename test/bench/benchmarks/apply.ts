@@ -43,8 +43,8 @@ export const applyBenchmark: Benchmark = {
         startRegion(context, nearSettings),
         startRegion(inner, farSettings),
       ]);
-      await writer.write({ inFlight: 256, seconds: 10, countMax: 1000 });
-      await far.receive({ total: 1000, withinMillis });
+      const { count } = await writer.write({ inFlight: 256, seconds: 10, countMax: 1000 });
+      await far.receive({ total: count, withinMillis });
       return writer;
     });
     const sizes = await measureRowSizes(fromUrl);

@@ -1,3 +1,4 @@
+import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import {
   alternate,
   atLeast,
@@ -15,19 +16,21 @@ import { rateRow } from '../report.js';
 import { freeAddress } from '../servers.js';
 import { pairedRatios } from '../statistics.js';
 
+/** `inFlight`: writes per process. More do not help a region with a single process. */
 const plans = {
-  full: { rounds: 7, warmUpSeconds: 8, seconds: 2.5, connections: [1, 8, 32, 64] },
-  smoke: { rounds: 1, warmUpSeconds: 0.3, seconds: 0.3, connections: [1, 8] },
+  full: { rounds: 7, warmUpSeconds: 8, seconds: 2.5, connections: [1, 8, 32, 64], inFlight: 1024 },
+  // Twice as many fit into a congested queue, so a busy machine refuses none.
+  smoke: {
+    rounds: 1,
+    warmUpSeconds: 0.3,
+    seconds: 0.3,
+    connections: [1, 8],
+    inFlight: limitsDefault.commandQueueMin / 2,
+  },
 };
 
 const targets = { batchInsert: 0.6, batchInsertByRpc: 0.4, row: 5 };
 
-/** Writes in flight per process: more do not help a region with a single process. */
-const atollLoads = [
-  { processes: 1, inFlight: 1024 },
-  { processes: 2, inFlight: 1024 },
-  { processes: 2, inFlight: 2048 },
-];
 const insertConnections = 2;
 const insertBatches = [128, 512, 1024];
 const rpc = { inFlight: 256, batch: 64 };
@@ -51,8 +54,8 @@ export const writeBenchmark: Benchmark = {
     const { rounds: count, seconds, warmUpSeconds } = plan;
     context.progress('warming up');
     const { single, shared, postgresUrl, generator } = await startRegions(context);
-    await writeAll([single], { inFlight: 1024, seconds: warmUpSeconds });
-    await writeAll(shared, { inFlight: 1024, seconds: warmUpSeconds * 2 });
+    await writeAll([single], { inFlight: plan.inFlight, seconds: warmUpSeconds });
+    await writeAll(shared, { inFlight: plan.inFlight, seconds: warmUpSeconds * 2 });
     await generator.saturate({ ...rpc, seconds: warmUpSeconds });
     const sizes = await measureRowSizes(postgresUrl);
     const start = (operation: 'batch' | 'row') =>
@@ -60,6 +63,11 @@ export const writeBenchmark: Benchmark = {
     const [batch, row] = [await start('batch'), await start('row')];
 
     const measures: Record<string, () => Promise<Slice>> = {};
+    const atollLoads = [
+      { processes: 1, inFlight: plan.inFlight },
+      { processes: 2, inFlight: plan.inFlight },
+      { processes: 2, inFlight: 2 * plan.inFlight },
+    ];
     for (const { processes, inFlight } of atollLoads) {
       const regions = processes === 1 ? [single] : shared;
       measures[`${names.atoll}, ${processes} x ${inFlight} in flight`] = () =>

@@ -156,8 +156,10 @@ describe('levels on real regions with real delays', () => {
       await cutBetween(harness.stack, 'us', 'ap');
       const entity = await newNoteOwnedBy(0);
       const options = { mutationId: newMutationId('us'), acks: 'all', maxWaitMillis: 1_000 };
-      const error = await errorOf(writeIn('us', entity, options));
-      expect(incompleteWrite(error)).toMatchObject({ confirmed: ['eu'], unconfirmed: ['ap'] });
+      // The ack of eu can take longer than one attempt.
+      await expect
+        .poll(async () => incompleteWrite(await errorOf(writeIn('us', entity, options))))
+        .toMatchObject({ confirmed: ['eu'], unconfirmed: ['ap'] });
       const redirected = { consistency: 'bounded;max=1500ms;else=redirect', maxWaitMillis: 2_000 };
       const readInUs = () =>
         harness

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { newMutationId } from '@atoll/client';
 import { readTopology } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import type { Load } from '../../histories/load.js';
 import { seeded } from '../../histories/seeded.js';
@@ -72,7 +73,8 @@ async function carryOut(
 async function ownedShards(index: number): Promise<number> {
   const client = harness.clientsOf('us')[index];
   if (client === undefined) throw new Error(`us has no process ${index}`);
-  return (await readTopology(client)).owned.length;
+  // The last kill may have hit its Postgres.
+  return (await retryRead(() => readTopology(client))).owned.length;
 }
 
 /** Pauses a process until the other one owns all shards, and longer. Then it continues with outdated ownership. */
@@ -114,8 +116,13 @@ it(
 const ticket = { type: 'ticket', id: 't' };
 
 /** Returns `ok` or the error code. */
-async function changeTicket(region: string, op: string, by: number): Promise<string> {
-  const options = { mutationId: newMutationId(region), maxWaitMillis: 3_000 };
+async function changeTicket(
+  region: string,
+  op: string,
+  by: number,
+  mutationId = newMutationId(region),
+): Promise<string> {
+  const options = { mutationId, maxWaitMillis: 3_000 };
   return harness
     .client(region)
     .change(ticket, { operations: [{ field: 'left', op, by }] }, options)
@@ -123,6 +130,12 @@ async function changeTicket(region: string, op: string, by: number): Promise<str
       () => 'ok',
       (error: unknown) => String((error as { readonly code?: string }).code),
     );
+}
+
+/** Repeats one command. An attempt that fails may be stored, and a new command would not find its units any more. */
+async function untilTicketChanged(region: string, op: string, by: number): Promise<void> {
+  const mutationId = newMutationId(region);
+  await until(async () => (await changeTicket(region, op, by, mutationId)) === 'ok');
 }
 
 async function ticketsLeft(region: string): Promise<unknown> {
@@ -139,7 +152,7 @@ const everyRegionHas = async (count: unknown): Promise<boolean> =>
 it('INV-12: a paused region spends nothing of its revoked escrow when it resumes', async () => {
   // Heartbeats must arrive well within the lease of the escrow, which is one second.
   await harness.setLatency('none');
-  await until(async () => (await changeTicket('eu', 'increment', 50)) === 'ok');
+  await untilTicketChanged('eu', 'increment', 50);
   const all = await ticketsLeft('eu');
   await until(() => everyRegionHas(all));
   const paused = harness.service('eu');
@@ -147,7 +160,7 @@ it('INV-12: a paused region spends nothing of its revoked escrow when it resumes
   try {
     // These requests wait in the socket. The process handles them before it knows of the revocation.
     const early = Promise.all(Array.from({ length: 5 }, () => changeTicket('eu', 'spend', 10)));
-    await until(async () => (await changeTicket('us', 'spend', Number(all))) === 'ok');
+    await untilTicketChanged('us', 'spend', Number(all));
     paused.signal('SIGCONT');
     const late = Promise.all(Array.from({ length: 5 }, () => changeTicket('eu', 'spend', 10)));
     expect([...(await early), ...(await late)]).not.toContain('ok');

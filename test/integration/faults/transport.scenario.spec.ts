@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import type { EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
-import { awaitConvergence } from '@atoll/client/admin';
+import { awaitConvergence, readLinks } from '@atoll/client/admin';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';
@@ -92,7 +92,11 @@ it(
     const file = partitionFile(harness, { region: 'eu', origin: 'us', shard: Number(dot.split(':')[1]) });
     const before = file.bytes();
     for (let count = 0; count < 5; count += 1) await like('us', entity);
-    await until(() => file.bytes() > before);
+    // us would publish records again that the broker has not acknowledged.
+    await until(async () =>
+      (await readLinks(harness.client('us'))).every((link) => link.publishBacklog === 0),
+    );
+    expect(file.bytes()).toBeGreaterThan(before);
     await awaitConvergence([harness.client('us'), harness.client('ap')], minute);
     await harness.stack.kill('eu', 'kafka');
     file.truncate(before);
