@@ -18,7 +18,8 @@ import {
 import { ExternalContextCreator, NestFactory } from '@nestjs/core';
 import { GrpcMethod, Payload, Transport, type GrpcOptions } from '@nestjs/microservices';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import type { RunningFeed } from '@atoll/engine/ports/service.js';
 import {
   AtollError,
   connectAtoll,
@@ -293,14 +294,17 @@ describe('a Nest service with AtollModule', () => {
   });
 
   it('sends changes to a browser', async () => {
+    const follow = vi.spyOn(servers.at('eu').api, 'follow');
     const abort = new AbortController();
     const response = await fetch(`${base}/carts/live/live`, { signal: abort.signal });
+    // The service responds before its feed has started in the region.
+    const feed = await vi.waitUntil(() => follow.mock.results[0], { timeout: apiServerStartMillisMax });
+    follow.mockRestore();
+    await (feed.value as RunningFeed).started;
+    await send('POST', '/carts/live/views');
     const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
     let text = '';
-    while (!text.includes('"views":1')) {
-      await send('POST', '/carts/live/views', { 'idempotency-key': 'live-1' });
-      text += (await Promise.race([reader.read(), later()]))?.value ?? '';
-    }
+    while (!text.includes('"views":1')) text += (await reader.read()).value ?? '';
     expect(text).toContain('data: {"id":"live"');
     abort.abort();
 
@@ -373,8 +377,6 @@ describe('a Nest service with AtollModule', () => {
     expect(await app.get(AtollHealthIndicator).isHealthy()).toEqual({ atoll: { status: 'up' } });
   });
 });
-
-const later = () => new Promise<undefined>((resolve) => setTimeout(() => resolve(undefined), 50));
 
 describe('a gRPC service of @nestjs/microservices with AtollModule', () => {
   const protoPath = fileURLToPath(new URL('carts.proto', import.meta.url));

@@ -649,6 +649,8 @@ describe('a conflict over HTTP', () => {
       expect((await send('POST', '/v1/entities/cart/kept/changes', { region, body })).status).toBe(200);
     };
     await write('us', 'first');
+    // In the same millisecond, the names of the regions would decide.
+    await expect.poll(() => Date.now(), { interval: 1 }).toBeGreaterThan(Date.now());
     await write('eu', 'second');
     apiServers.heal();
     const conflict = await vi.waitFor(async () => {

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { Agent, request as sendHttp, type Server } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
@@ -178,9 +179,12 @@ it('disconnects a client that does not read its responses', async () => {
         .write(
           `GET /v1/entities/record?limit=16 HTTP/1.1\r\nhost: x\r\nauthorization: ${headersOf('reader').authorization}\r\n\r\n`,
         );
-    await vi.waitFor(() => expect(inProgress().requests).toBe(5), waitMillisMax);
+    // On a busy machine, the first connection can end before the last response begins.
+    await Promise.all(sockets.map((socket) => once(socket, 'readable')));
     await vi.waitFor(() => expect(inProgress().requests).toBe(0), waitMillisMax);
-    for (const socket of sockets) socket.destroy();
+    for (const socket of sockets) socket.resume();
+    await vi.waitFor(() => expect(sockets.every(({ closed }) => closed)).toBe(true), waitMillisMax);
+    for (const { bytesRead } of sockets) expect(bytesRead).toBeLessThan(16 * body.length);
   } finally {
     server.timeout = timeout;
   }
