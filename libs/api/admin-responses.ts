@@ -121,6 +121,20 @@ export const topology = z
       description:
         'Operations of several regions or shards that have begun and not ended, as far as this region can know',
     }),
+    indexes: z
+      .array(
+        z.strictObject({
+          type: z.string(),
+          name: z.string(),
+          ready: z.boolean(),
+          done: z.number().int().meta({ description: 'Entities that the build has passed' }),
+          total: z.number().int().meta({ description: 'Entities of the type when the build began' }),
+        }),
+      )
+      .meta({
+        description:
+          'The indexes that this process declares. Queries of one that is not ready fail with `index_not_ready`',
+      }),
     keys: z
       .array(
         z.strictObject({

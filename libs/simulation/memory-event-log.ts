@@ -10,6 +10,7 @@ import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
 import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { IndexProgress, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
 import {
   type BatchRead,
@@ -282,6 +283,18 @@ export class MemoryEventLog implements EventLog {
       .filter((row) => only === undefined || row.shard === only)
       .filter((row) => entity === undefined || entityKey(row.entity) === entityKey(entity))
       .slice(0, query.limit);
+  }
+
+  async unappliedOfType(
+    type: string,
+    within: SessionCursors,
+    limit: number,
+  ): ReturnType<EventLog['unapplied']> {
+    return (await this.unapplied({ limit: Infinity }))
+      .filter(
+        ({ entity, shard, dot }) => entity.type === type && includes(within.get(shard) ?? emptyVector, dot),
+      )
+      .slice(0, limit);
   }
 
   async listEntities(

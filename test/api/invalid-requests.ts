@@ -38,6 +38,12 @@ const unknownNames: readonly InvalidRequest[] = [
   },
   { name: 'an unknown type read', method: 'GET', url: '/v1/entities/basket/1', code: 'unknown_type' },
   { name: 'an unknown type listed', method: 'GET', url: '/v1/entities/basket', code: 'unknown_type' },
+  {
+    name: 'an unknown index',
+    url: '/v1/entities/cart/query',
+    body: json({ index: 'constructor' }),
+    code: 'unknown_index',
+  },
   { name: 'the type __proto__', method: 'GET', url: '/v1/entities/__proto__/1', code: 'unknown_type' },
   {
     name: 'the type constructor',

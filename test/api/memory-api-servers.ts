@@ -94,6 +94,7 @@ const host: ProcessHost = {
 export class MemoryApiServers {
   readonly links = new FixedLinks(5);
   readonly clusters: MemoryClusters;
+  readonly databases = new Map<string, MemoryDatabase>();
   private readonly network: MemoryNetwork;
   private readonly apiServers = new Map<string, MemoryApiServer>();
   /** Offset of the wall clocks of the processes to those of their databases. */
@@ -237,6 +238,7 @@ export class MemoryApiServers {
       shards,
       nowMillis: () => Date.now(),
     });
+    this.databases.set(region, database);
     const handlers = () => this.at(region).process.handlers;
     const peers = this.network.join({
       region,

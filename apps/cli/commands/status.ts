@@ -184,6 +184,9 @@ function show(answers: readonly RegionStatus[], output: Output): void {
       output.say(`\nThe regions have forked: ${detail}. Follow the runbook atoll-fork.`);
     for (const { dot, advice } of answer.up ? answer.topology.stoppedStreams : [])
       output.say(`\n${answer.region} stores nothing more of this stream, from ${dot} on: ${advice}`);
+    for (const { type, name, ready, done, total } of answer.up ? answer.topology.indexes : [])
+      if (!ready)
+        output.say(`\n${answer.region} builds the index ${name} of ${type}: ${done} of ${total} entities`);
     for (const link of answer.up ? answer.links : [])
       for (const { text } of incompatibilitiesOf(answer.region, link)) output.say(`\n${text}`);
   }

@@ -43,6 +43,12 @@ interface ChangeMessage extends EntityRequest {
   readonly note?: string;
 }
 
+interface QueryMessage {
+  readonly type: string;
+  readonly whereJson?: string;
+  readonly rangeJson?: string;
+}
+
 /** Field errors have the same paths as over HTTP, where type and id are part of the URL. */
 function entityOf({ type, id }: EntityRequest): EntityRequest {
   return { type: typeOf(type), id: validate(requests.entityId, id, '/path/id') };
@@ -84,9 +90,10 @@ export class AtollGrpcController {
   describeTypes(_request: object, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async () => {
       const { body } = await this.api.describeTypes();
-      const types = body.types.map(({ fields, ...type }) => ({
+      const types = body.types.map(({ fields, indexes, ...type }) => ({
         ...type,
         fieldsJson: JSON.stringify(fields),
+        indexesJson: JSON.stringify(indexes),
       }));
       return { body: { ...body, types } };
     });
@@ -112,6 +119,17 @@ export class AtollGrpcController {
         typeOf(type),
         validate(requests.listQuery, page, '/query'),
       );
+      return { ...rest, body: { ...body, entities: body.entities.map(entityMessage) } };
+    });
+  }
+
+  @GrpcMethod('Atoll')
+  queryEntities({ type, whereJson, rangeJson, ...page }: QueryMessage, metadata: Metadata, call: GrpcCall) {
+    return this.calls.unary(metadata, call, async (context) => {
+      const where = whereJson ? readJsonField(whereJson, '/where', 1) : undefined;
+      const range = rangeJson ? readJsonField(rangeJson, '/range', 1) : undefined;
+      const query = validate(requests.queryRequest, { ...page, where, range }, '');
+      const { body, ...rest } = await this.api.query(context, typeOf(type), query);
       return { ...rest, body: { ...body, entities: body.entities.map(entityMessage) } };
     });
   }

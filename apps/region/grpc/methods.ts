@@ -1,7 +1,12 @@
 import type { Role } from '../config/settings.js';
 
 /** Methods that support consistency levels. */
-export const levelMethods: ReadonlySet<string> = new Set(['GetEntity', 'GetEntities', 'GetPastEntity']);
+export const levelMethods: ReadonlySet<string> = new Set([
+  'GetEntity',
+  'GetEntities',
+  'GetPastEntity',
+  'QueryEntities',
+]);
 /** Methods that write, and support acknowledgements. */
 export const writeMethods: ReadonlySet<string> = new Set([
   'ChangeEntity',
@@ -24,6 +29,7 @@ export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, Clie
   ['GetEntities', 'read'],
   ['GetPastEntity', 'read'],
   ['ListChangedEntities', 'read'],
+  ['QueryEntities', 'read'],
   ['GetHistory', 'read'],
   ['ListConflicts', 'read'],
   ['SummarizeConflicts', 'read'],

@@ -11,6 +11,7 @@ import {
   listQuery,
   pastQuery,
   patchRequest,
+  queryRequest,
   typeName,
 } from '@atoll/api/requests.js';
 import type { RegionApi } from '../operations/region-api.js';
@@ -112,6 +113,33 @@ export class EntitiesController {
     @ValidBody(changedRequest) query: z.output<typeof changedRequest>,
   ) {
     return this.api.listChanged(request, type, query);
+  }
+
+  @Post('query')
+  @Operation({
+    name: 'QueryEntities',
+    summary: 'Find entities of a type by one of its indexes, from local data',
+    role: 'read',
+    response: responses.queryPage,
+    headers: readHeaders,
+    errors: [
+      'unknown_type',
+      'unknown_index',
+      'invalid_value',
+      'index_not_ready',
+      'not_caught_up',
+      'entity_quarantined',
+      'too_stale',
+      'read_redirected',
+      'no_quorum',
+    ],
+  })
+  query(
+    @ValidHeaders() request: RequestContext,
+    @PathType() type: string,
+    @ValidBody(queryRequest) body: z.output<typeof queryRequest>,
+  ) {
+    return this.api.query(request, type, body);
   }
 
   @Get(':id')

@@ -1,6 +1,7 @@
 import { formatDot, parseDot, regionOf } from '@atoll/core/clocks/dot.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { ChangedRequest, HistoryQuery, PastQuery } from '@atoll/api/requests.js';
+import type { ChangedRequest, HistoryQuery, PastQuery, QueryRequest } from '@atoll/api/requests.js';
 import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
@@ -11,7 +12,7 @@ import {
   type ReadOptions,
   type ReadOutcome,
 } from '@atoll/engine/ports/service.js';
-import { pageBytesMax } from '@atoll/api/limits.js';
+import { countedEntitiesMax, pageBytesMax } from '@atoll/api/limits.js';
 import type {
   ChangedEntitiesResponse,
   EntitiesResponse,
@@ -19,6 +20,7 @@ import type {
   EntityTypesResponse,
   HistoryResponse,
   ListedEntity,
+  QueryResponse,
 } from '@atoll/api/responses.js';
 import type { RequestContext } from './request-context.js';
 import { encodeVersion, epochField, vectorObject, type Result } from './result.js';
@@ -98,6 +100,9 @@ export function entityOperations(context: ApiContext) {
       };
     },
 
+    query: (request: RequestContext, type: string, asked: QueryRequest) =>
+      query(context, request, type, asked),
+
     async history(
       _request: RequestContext,
       ref: EntityRef,
@@ -115,6 +120,32 @@ export function entityOperations(context: ApiContext) {
   };
 }
 
+async function query(
+  context: ApiContext,
+  { level, session: before, maxWaitMillis }: RequestContext,
+  type: string,
+  { where, count: isCounted, ...page }: QueryRequest,
+): Promise<Result<QueryResponse>> {
+  assertType(context, type);
+  const limits = { bytesMax: pageBytesMax, countMax: isCounted ? countedEntitiesMax : undefined };
+  const options = { level, maxWaitMillis, ...(before !== undefined && { session: before }) };
+  const {
+    outcomes,
+    next = null,
+    count,
+    session,
+    stalenessMillis,
+  } = await context.service
+    .query(type, { ...page, ...limits, where: where as JsonObject }, options)
+    .catch(throwTooStale);
+  const entities = outcomes.map(listedEntity);
+  return {
+    body: { entities, next, ...(count !== undefined && { count }), region: context.region, session },
+    session,
+    ...(stalenessMillis !== null && { stalenessMs: stalenessMillis }),
+  };
+}
+
 /** @throws OperatingError not_caught_up, level_not_available; entity_quarantined for an event of the type that the session has seen */
 async function waitForSession(
   { service }: ApiContext,
@@ -126,17 +157,8 @@ async function waitForSession(
       'level_not_available',
       'A list is read at level eventual or session. Read the entities with POST …/get for other levels.',
     );
-  if (level.kind === 'eventual' || session === undefined) return;
-  const { reached, missing, quarantined } = await service.awaitBarrier(session, { maxWaitMillis });
-  const event = quarantined.find((one) => one.type === type);
-  if (event)
-    throw new OperatingError(
-      'entity_quarantined',
-      `The session has seen ${event.dot}, which is quarantined in this region until an operator acts.`,
-    );
-  if (reached) return;
-  const detail = `This region has not applied everything that the session has seen, such as ${missing.join(', ')}.`;
-  throw new OperatingError('not_caught_up', detail);
+  if (level.kind === 'session' && session !== undefined)
+    await service.awaitSession(type, session, { maxWaitMillis });
 }
 
 export function assertType({ types }: ApiContext, type: string): void {

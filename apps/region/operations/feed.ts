@@ -67,7 +67,7 @@ export function feedOperations(context: ApiContext) {
         .awaitBarrier(token, { maxWaitMillis })
         .catch(throwBarrierNotFound);
       return {
-        body: { reached, missing: [...missing], quarantined: quarantined.map(({ dot }) => dot), region },
+        body: { reached, missing: [...missing], quarantined: [...quarantined], region },
       };
     },
   };

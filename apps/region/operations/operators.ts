@@ -80,8 +80,9 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
       }));
       const operations = status.operations.map(describeOperation);
       const keys = (context.keys?.() ?? []).map((list) => ({ ...list, accepted: [...list.accepted] }));
+      const indexes = status.indexes.map(({ isReady, ...index }) => ({ ...index, ready: isReady }));
       const problems = { pending, quarantined, forks, stoppedStreams };
-      return { body: { ...own, ...ready, isolated, clock, ...problems, operations, keys } };
+      return { body: { ...own, ...ready, isolated, clock, ...problems, operations, indexes, keys } };
     },
 
     async links() {

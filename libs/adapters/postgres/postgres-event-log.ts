@@ -234,6 +234,8 @@ export class PostgresEventLog implements EventLog {
     mapErrors(shardReads.cursors(this.pools.reads, this.identity.shards));
   readonly unapplied: EventLog['unapplied'] = (query) =>
     mapErrors(shardReads.unapplied(this.pools.reads, query));
+  readonly unappliedOfType: EventLog['unappliedOfType'] = (...args) =>
+    mapErrors(shardReads.unappliedOfType(this.pools.reads, ...args));
   readonly discarded: EventLog['discarded'] = (query) =>
     mapErrors(shardReads.discarded(this.pools.reads, query));
 

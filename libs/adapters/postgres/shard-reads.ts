@@ -1,5 +1,6 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Actor } from '@atoll/core/clocks/dot.js';
+import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import {
   LogUnavailable,
   type CursorRow,
@@ -12,7 +13,7 @@ import { readDot } from './actors.js';
 import type { Connections } from './connections.js';
 import { fenceColumns, readFence } from './ownership.js';
 import { readActors } from './shard-actors.js';
-import { textArray } from './protocol/binary-array.js';
+import { int4Array, int8Array, textArray } from './protocol/binary-array.js';
 import type { Row, Statement } from './protocol/binary-query.js';
 
 const cursorColumns = `actor.name, cursor.stored, encode(cursor.hash, 'hex'), cursor.applied`;
@@ -127,6 +128,13 @@ const readUnappliedOfEntity = unappliedStatement(
   'atoll_unapplied_of_entity',
   'entity_type = $4 and entity_id = $5',
 );
+const readUnappliedOfType = unappliedStatement(
+  'atoll_unapplied_of_type',
+  `entity_type = $4 and exists (
+    select from unnest($5::int4[], $6::text[], $7::int8[]) as covered (shard, name, seq) join atoll.actor using (name)
+    where covered.shard = unapplied_event.shard and actor.id = unapplied_event.actor and covered.seq >= unapplied_event.seq
+  )`,
+);
 
 /** The greatest `smallint`. */
 const shardMax = 32_767;
@@ -143,6 +151,25 @@ export async function unapplied(
       ? await connections.run(readUnappliedOfShards, values)
       : await connections.run(readUnappliedOfEntity, [...values, entity.type, entity.id]);
   return rows.map(readUnapplied);
+}
+
+export async function unappliedOfType(
+  connections: Connections,
+  type: string,
+  within: SessionCursors,
+  limit: number,
+): Promise<readonly (UnappliedRow & { readonly shard: number })[]> {
+  const streams = [...within].flatMap(([shard, vector]) =>
+    [...vector].map(([actor, seq]) => ({ shard, actor, seq })),
+  );
+  const covered = [
+    int4Array(streams.map(({ shard }) => shard)),
+    textArray(streams.map(({ actor }) => actor)),
+    int8Array(streams.map(({ seq }) => seq)),
+  ];
+  return (await connections.run(readUnappliedOfType, [0, shardMax, limit, type, ...covered])).map(
+    readUnapplied,
+  );
 }
 
 const discardedColumns = `discarded.shard, actor.name, discarded.seq, discarded.entity_type, discarded.entity_id,

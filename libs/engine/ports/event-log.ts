@@ -5,6 +5,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { EntityIndexes } from './entity-indexes.js';
 
 /** Identity of this region's database, fixed when the database was created. */
@@ -421,6 +422,12 @@ export interface EventLog extends EntityIndexes {
     readonly entity?: EntityRef;
     readonly limit: number;
   }): Promise<readonly (UnappliedRow & { readonly shard: number })[]>;
+  /** The unapplied events of a type that the cursors cover, ordered by shard, actor and sequence number. */
+  unappliedOfType(
+    type: string,
+    within: SessionCursors,
+    limit: number,
+  ): Promise<readonly (UnappliedRow & { readonly shard: number })[]>;
   /**
    * Entities of a type in id order, after the id `after`. Ends at `limit` entities, or when their states have `bytesMax` bytes, but
    * returns at least one.

@@ -9,6 +9,7 @@ import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
+import type { KeyRange } from '@atoll/core/entity/index-definition.js';
 import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import type { FormerMember, MemberChange, Membership } from '@atoll/core/consensus/membership.js';
@@ -23,6 +24,7 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from './event-log.js';
+import type { IndexProgress } from './entity-indexes.js';
 import type { ChangedPage, ChangedQuery, Moment } from './past.js';
 import type { UnfinishedOperation } from './unfinished-operation.js';
 
@@ -155,6 +157,41 @@ export interface EntityPage {
   readonly isLast: boolean;
 }
 
+/** A query as the client sent it. The API server has checked its form, not its meaning. */
+export interface EntityQuery {
+  /** Name of the index. */
+  readonly index: string;
+  readonly where?: JsonObject | undefined;
+  readonly range?: KeyRange | undefined;
+  /** Default: `asc`. */
+  readonly order?: 'asc' | 'desc' | undefined;
+  /** `next` of the previous page, from any region. */
+  readonly after?: string | undefined;
+  readonly limit: number;
+  /** The page ends when it takes about so many bytes, but has at least one entity. */
+  readonly bytesMax?: number | undefined;
+  /** Also counts the entities of all pages, up to this number. */
+  readonly countMax?: number | undefined;
+}
+
+export interface QueryOutcome {
+  readonly outcomes: readonly ReadOutcome[];
+  /** `undefined` after the last page. */
+  readonly next: string | undefined;
+  /** `undefined` without `countMax`. */
+  readonly count: number | undefined;
+  /** Covers the session of the request, and every event that was applied when the page was read. */
+  readonly session: string;
+  /** Upper bound on the age of anything that the page lacks, in whole milliseconds; `null` if unknown. */
+  readonly stalenessMillis: number | null;
+}
+
+/** An index that the process declares. */
+export interface IndexStatus extends IndexProgress {
+  readonly type: string;
+  readonly name: string;
+}
+
 export interface ReadOutcome {
   readonly entity: EntityRef;
   /** `undefined` if the entity was never written or is deleted. */
@@ -236,7 +273,7 @@ export interface BarrierState {
   /** Dots of the barrier that are not applied here yet: at most one per shard and actor. */
   readonly missing: readonly string[];
   /** Events of the barrier that are stored here and need an operator. Nothing waits for them. */
-  readonly quarantined: readonly { readonly dot: string; readonly type: string }[];
+  readonly quarantined: readonly string[];
 }
 
 export interface LinkStatus {
@@ -331,6 +368,7 @@ export interface LocalStatus {
   /** Streams of other regions, in shards of this process, of which nothing more is stored (INV-8). */
   readonly stoppedStreams: readonly (StoppedStream & { readonly shard: number })[];
   readonly links: readonly LinkStatus[];
+  readonly indexes: readonly IndexStatus[];
   /** Per shard and actor, the sequence numbers up to which events are stored and applied. */
   readonly cursors: ReadonlyMap<
     number,
@@ -458,6 +496,18 @@ export interface RegionService {
     after: string | undefined,
     page: { readonly limit: number; readonly bytesMax?: number },
   ): Promise<EntityPage>;
+  /**
+   * Waits until this region has applied the events of a type that a session token covers.
+   *
+   * @throws OperatingError not_caught_up, entity_quarantined
+   */
+  awaitSession(type: string, session: string, options: CallOptions): Promise<void>;
+  /**
+   * One page of an index, from one snapshot of the region's database.
+   *
+   * @throws OperatingError unknown_index, invalid_request, invalid_value, index_not_ready, level_not_available, and as `read`
+   */
+  query(type: string, query: EntityQuery, options: ReadOptions): Promise<QueryOutcome>;
   /**
    * An entity as it was. The session and the staleness are those of a read of its present value.
    *

@@ -58,6 +58,7 @@ export function buildReads(
   });
   return {
     sessions,
+    fresh,
     reader,
     pastReads: new PastReads(context, { reader, entities, cursors }),
     eventHistory: new EventHistory(context, { entities, workQueue, stable }),

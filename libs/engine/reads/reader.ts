@@ -12,7 +12,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { UnappliedRow } from '../ports/event-log.js';
+import type { ListedRow, UnappliedRow } from '../ports/event-log.js';
 import type { EntityPage, ReadOptions, ReadOutcome } from '../ports/service.js';
 import type { StrongReads } from './strong-reads.js';
 import { typeNamed, type CommittedEntities, type CommittedValue } from '../shard/committed-entities.js';
@@ -194,27 +194,29 @@ export class Reader {
   ): Promise<EntityPage> {
     const { log } = this.context;
     const { staleness } = this.parts;
-    const type = typeNamed(typeName, this.context.userTypes);
     const since = Array.from({ length: log.identity.shards }, (_, shard) =>
       staleness.since(shard, 'applied'),
     );
     const rows = await log.listEntities(typeName, after, limit, bytesMax);
-    const outcomes: ReadOutcome[] = [];
-    for (const { entity, shard, isQuarantined, ...row } of rows) {
-      const state = decodeStoredState(type, entity, row.state);
-      const read = {
-        type,
-        entity,
-        shard,
-        state,
-        quarantined: isQuarantined,
-        causal: false,
-        session: emptySession,
-      };
-      outcomes.push(await this.resultOf({ ...read, sinceMillis: since[shard] }));
-    }
+    const outcomes = await this.outcomesOf(typeName, rows, { since, causal: false });
     const lengths = rows.reduce((sum, { state }) => sum + state.length, 0);
     return { outcomes, isLast: rows.length < limit && lengths * utf8BytesMax < bytesMax };
+  }
+
+  /** What clients read of these rows of the database. `since` has `ReadState.sinceMillis` for each shard. */
+  async outcomesOf(
+    typeName: string,
+    rows: readonly ListedRow[],
+    { since, causal }: { readonly since: readonly (number | undefined)[]; readonly causal: boolean },
+  ): Promise<readonly ReadOutcome[]> {
+    const type = typeNamed(typeName, this.context.userTypes);
+    const outcomes: ReadOutcome[] = [];
+    for (const { entity, shard, isQuarantined: quarantined, ...row } of rows) {
+      const state = decodeStoredState(type, entity, row.state);
+      const read = { type, entity, shard, state, quarantined, causal, session: emptySession };
+      outcomes.push(await this.resultOf({ ...read, sinceMillis: since[shard] }));
+    }
+    return outcomes;
   }
 
   /** The committed value of an entity; `undefined` for a type that is not declared. @throws LogUnavailable */
@@ -274,6 +276,6 @@ const commitLagMillisMax = 100;
 /** Of one UTF-16 code unit. */
 const utf8BytesMax = 3;
 
-function levelOf({ level, session }: ReadOptions): Level {
+export function levelOf({ level, session }: ReadOptions): Level {
   return level ?? (session === undefined ? eventual : sessionLevel);
 }

@@ -21,6 +21,7 @@ import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js'
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { ProcessRequests } from '../protocol/process-requests.js';
 import { RequestRouter, type RequestTable } from '../protocol/request-router.js';
+import { buildQueries } from '../queries/build-queries.js';
 import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
 import { LinkDelays } from '../runtime/link-delays.js';
@@ -118,6 +119,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     requests,
   });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
+  const queries = buildQueries(context, { antiEntropy, reads });
   const followedEvents = new FeedEventCache(context.limits.feedRingBytesMax);
   const writes = buildWrites(context, {
     lifecycle: lifecycle.region,
@@ -175,6 +177,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     clockGuard,
     antiEntropy: antiEntropy.antiEntropy,
     admission: writes.admission,
+    indexBuilder: queries.builder,
   });
 
   // The executor commits what the components above have queued, and notifies them through `ShardSubscribers`.
@@ -231,6 +234,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     publisher,
     memory.cacheTrimming,
     history.runnable,
+    queries.builder,
     // Elections, joins and transfers of escrow wait for the events that it fetches.
     antiEntropy.runnable,
     // Joins and revocations of escrow wait for leaders.
@@ -258,6 +262,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     forks: lifecycle.forks,
     reader: reads.reader,
     sessions: reads.sessions,
+    entityQueries: queries.entityQueries,
     eventHistory: reads.eventHistory,
     pastReads: reads.pastReads,
     followedEvents,

@@ -225,6 +225,15 @@ export class RegionProcess implements RegionService {
     return mapStorageErrors(() => this.components.reader.list(...query));
   }
 
+  awaitSession(type: string, session: string, options: CallOptions): Promise<void> {
+    return mapStorageErrors(() => this.components.entityQueries.awaitSession(type, session, options));
+  }
+
+  query(...query: Parameters<RegionService['query']>): ReturnType<RegionService['query']> {
+    if (this.refusal) return Promise.reject(this.refusal);
+    return mapStorageErrors(() => this.components.entityQueries.query(...query));
+  }
+
   readPast(...query: Parameters<RegionService['readPast']>): Promise<ReadOutcome> {
     if (this.refusal) return Promise.reject(this.refusal);
     return mapStorageErrors(() => this.components.pastReads.read(...query));
@@ -328,7 +337,7 @@ export class RegionProcess implements RegionService {
         return rows.filter(({ state, dot }) => state === 'quarantined' && includes(vector, dot));
       }),
     );
-    return found.flat().map(({ dot, shard, entity }) => ({ dot: formatDot(dot, shard), type: entity.type }));
+    return found.flat().map(({ dot, shard }) => formatDot(dot, shard));
   }
 
   changes(

@@ -9,6 +9,7 @@ import type { Receiver } from '../replication/receiver.js';
 import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { LinkStatus, LocalStatus, ServiceStatus } from '../ports/service.js';
+import type { IndexBuilder } from '../queries/index-builder.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { EntityCache } from '../shard/entity-cache.js';
@@ -26,6 +27,7 @@ export interface StatusReaderParts {
   readonly cursors: RegionCursors;
   readonly admission: Pick<Admission, 'inProgress'>;
   readonly leaders: Pick<LeaderTracker, 'activeLeaderOf'>;
+  readonly indexBuilder: Pick<IndexBuilder, 'status'>;
   readonly operations: OperationsReader;
   readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
 }
@@ -79,6 +81,7 @@ export class StatusReader {
       quarantined,
       stoppedStreams,
       links: this.context.peers.regions.map((peer) => this.link(peer, stoppedStreams)),
+      indexes: this.parts.indexBuilder.status(),
       cursors: this.cursorMap(shards),
     };
   }

@@ -21,7 +21,7 @@ const account = entity({
   consistency: 'strong',
   partitionBy: { idBefore: ':' },
 });
-const bench = entity({ fields: { left: counter() } });
+const bench = entity({ fields: { left: counter() }, indexes: { byLeft: { orderBy: 'left' } } });
 const carts = defineAtoll({
   entities: { ...apiDeclaration.entities, payment, ticket, account, bench },
 });
@@ -101,6 +101,13 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   conflict_not_found: () => get('/v1/conflicts/none'),
   event_not_found: () => get('/v1/entities/cart/none/past?before=us~1:0:1'),
   page_of_other_region: () => get('/v1/conflicts?after=eu.1.id'),
+  index_not_ready() {
+    const database = apiServers.databases.get('us')!;
+    database.indexBuildStep = 0;
+    database.indexes.clear();
+    const headers = { 'atoll-max-wait': '0' };
+    return send(base.us, { url: '/v1/entities/bench/query', body: '{"index":"byLeft"}', headers });
+  },
   write_not_found: () => get('/v1/writes/none'),
   barrier_not_found: () => get('/v1/barriers/none'),
   unauthenticated: () => send(base.guarded, { method: 'GET', url: '/v1/entities/cart' }),

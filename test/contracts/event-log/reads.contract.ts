@@ -324,6 +324,10 @@ export function readsContract(opened: Opened): void {
     expect(await log.unapplied({ entity: cart('1'), limit: 10 })).toEqual(rows.slice(1));
     expect(await log.unapplied({ shard: 0, entity: cart('1'), limit: 10 })).toEqual(rows.slice(1, 2));
     expect((await log.loadShard(0)).unapplied).toEqual([quarantined, pending]);
+    const vector = new Map(Object.entries({ 'us~b': 2, 'eu~a': 8, 'ap~unknown': 9 }));
+    expect(await log.unappliedOfType('cart', new Map([[0, vector]]), 10)).toEqual(rows.slice(1, 2));
+    expect(await log.unappliedOfType('carts', new Map([[0, vector]]), 10)).toEqual([]);
+    expect(await log.unappliedOfType('cart', new Map(), 10)).toEqual([]);
   });
 
   test('lists the existing entities of a type in pages, in byte order of their ids', async () => {

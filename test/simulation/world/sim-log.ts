@@ -114,6 +114,8 @@ export class SimLog implements EventLog {
   readonly rangeBytes: EventLog['rangeBytes'] = (range) => this.call(() => this.inner.rangeBytes(range));
   readonly cursors: EventLog['cursors'] = () => this.call(() => this.inner.cursors());
   readonly unapplied: EventLog['unapplied'] = (...args) => this.call(() => this.inner.unapplied(...args));
+  readonly unappliedOfType: EventLog['unappliedOfType'] = (...args) =>
+    this.call(() => this.inner.unappliedOfType(...args));
   readonly listEntities: EventLog['listEntities'] = (...args) =>
     this.call(() => this.inner.listEntities(...args));
   readonly listStates: EventLog['listStates'] = (...args) => this.call(() => this.inner.listStates(...args));

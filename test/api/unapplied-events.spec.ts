@@ -15,6 +15,21 @@ const likes: EntityType = {
 const votes: EntityType = { ...likes, name: 'votes' };
 const types = new Map([likes, votes].map((type) => [type.name, type]));
 
+function listIn(world: MemoryWorld, region: string, type: string, session: string): Promise<unknown> {
+  const api = createRegionApi({
+    service: world.region(region),
+    types: world.region(region).types,
+    region,
+    allRegions: ['us', 'eu'],
+    quantiles: () => Promise.resolve([]),
+    recentLag: () => [],
+    report: () => undefined,
+    audit: () => undefined,
+  });
+  const context = { level: { kind: 'session' }, session, maxWaitMillis: 60_000 } as RequestContext;
+  return world.run(api.list(context, type, { limit: 10 }));
+}
+
 /** us and eu declare votes differently, so eu has quarantined the event of us. */
 describe('one quarantined event', () => {
   let world: MemoryWorld;
@@ -32,24 +47,9 @@ describe('one quarantined event', () => {
     await world.clock.until(() => world.storedOf('eu', 'us', 'likes', '1') === 2, 'eu stores both events');
   });
 
-  const listIn = (region: string, type: string): Promise<unknown> => {
-    const api = createRegionApi({
-      service: world.region(region),
-      types,
-      region,
-      allRegions: ['us', 'eu'],
-      quantiles: () => Promise.resolve([]),
-      recentLag: () => [],
-      report: () => undefined,
-      audit: () => undefined,
-    });
-    const context = { level: { kind: 'session' }, session, maxWaitMillis: 60_000 } as RequestContext;
-    return world.run(api.list(context, type, { limit: 10 }));
-  };
-
   it('does not stop lists of other types', async () => {
     const began = world.clock.monotonicMillis();
-    await expect(listIn('eu', 'likes')).resolves.toMatchObject({
+    await expect(listIn(world, 'eu', 'likes', session)).resolves.toMatchObject({
       body: { entities: [{ id: '1', value: { count: 1 } }] },
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(1_000);
@@ -57,7 +57,7 @@ describe('one quarantined event', () => {
 
   it('fails a list of its own type at once, as a read of its entity does', async () => {
     const began = world.clock.monotonicMillis();
-    await expect(listIn('eu', 'votes')).rejects.toMatchObject({
+    await expect(listIn(world, 'eu', 'votes', session)).rejects.toMatchObject({
       code: 'entity_quarantined',
       message: expect.stringContaining(quarantinedDot) as unknown,
     });
@@ -70,7 +70,31 @@ describe('one quarantined event', () => {
     expect(state).toEqual({
       reached: true,
       missing: [],
-      quarantined: [{ dot: quarantinedDot, type: 'votes' }],
+      quarantined: [quarantinedDot],
     });
+  });
+});
+
+describe('an undecided event in a region that is cut off', () => {
+  it('stops only lists of its own type', async () => {
+    const strongVotes: EntityType = { ...votes, consistency: 'strong', acks: 'local' };
+    const world = await MemoryWorld.started({
+      regions: ['us', 'eu'],
+      types: new Map([...types, ['votes', strongVotes]]),
+      shards: 1,
+    });
+    const change = async (type: string, acks: 'local' | 'majority'): Promise<string> => {
+      const command = world.incrementCommand(type, '1', 1);
+      return (await world.run(world.region('us').submit(command, { maxWaitMillis: 10_000, acks }))).session;
+    };
+    await change('votes', 'majority');
+    await world.run(world.region('us').handover(0, 'us', false));
+    world.links.isolate('us', ['eu']);
+    await change('votes', 'local');
+    const session = await change('likes', 'local');
+    await expect(listIn(world, 'us', 'likes', session)).resolves.toMatchObject({
+      body: { entities: [{ id: '1' }] },
+    });
+    await expect(listIn(world, 'us', 'votes', session)).rejects.toMatchObject({ code: 'not_caught_up' });
   });
 });

@@ -1,0 +1,104 @@
+import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
+import { isStorable, pointer } from '@atoll/core/crdt/validation.js';
+import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
+import {
+  sortedTextBytesMax,
+  type Bound,
+  type IndexDefinition,
+  type IndexedField,
+  type KeyRange,
+} from '@atoll/core/entity/index-definition.js';
+import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import type { IndexQuery } from '../ports/entity-indexes.js';
+import type { Hashing } from '../ports/record-auth.js';
+import type { EntityQuery } from '../ports/service.js';
+
+/** The entities that a query selects, and their order. */
+export type Selection = Pick<IndexQuery, 'index' | 'where' | 'range' | 'order'>;
+
+/** Checks a query against the declaration of its type. @throws OperatingError unknown_index, invalid_request, invalid_value */
+export function checkQuery(type: EntityType, query: EntityQuery, hashing: Pick<Hashing, 'utf8'>): Selection {
+  const { where = {}, range = {}, order = 'asc' } = query;
+  const index = type.indexes?.get(query.index);
+  if (!index) {
+    const names = [...(type.indexes?.keys() ?? [])].join(', ');
+    const known = names === '' ? 'It has none in this release.' : `Its indexes are ${names}.`;
+    throw new OperatingError(
+      'unknown_index',
+      `The type ${type.name} has no index '${query.index}'. ${known}`,
+    );
+  }
+  return {
+    index,
+    order,
+    where: checkWhere(type, index, where),
+    range: checkRange(type, index, range, hashing),
+  };
+}
+
+function checkWhere(type: EntityType, { by }: IndexDefinition, where: JsonObject): readonly Json[] {
+  const names = by.map(({ name }) => name);
+  const wrong =
+    Object.keys(where).find((name) => !names.includes(name)) ??
+    names.find((name) => where[name] === undefined);
+  if (wrong !== undefined) {
+    const needs =
+      names.length === 0 ? 'no fields' : `a value, or null, for exactly these fields: ${names.join(', ')}`;
+    throw invalid('invalid_request', `/where${pointer(wrong)}`, `This index needs ${needs}.`);
+  }
+  return by.map((field) => checkKey(type, field, where[field.name] ?? null, `/where/${field.name}`));
+}
+
+function checkRange(
+  type: EntityType,
+  { orderBy }: IndexDefinition,
+  range: KeyRange,
+  hashing: Pick<Hashing, 'utf8'>,
+): KeyRange | undefined {
+  const bounds = Object.entries(range).filter((entry): entry is [string, Bound] => entry[1] !== undefined);
+  if (bounds.length === 0) return undefined;
+  if (!orderBy) throw invalid('invalid_request', '/range', 'This index has no orderBy, so it has no ranges.');
+  if (new Set(bounds.map(([side]) => side.startsWith('gt'))).size < bounds.length)
+    throw invalid(
+      'invalid_request',
+      '/range',
+      'A range has gt or gte, and lt or lte, but not both of a side.',
+    );
+  for (const [side, bound] of bounds) {
+    checkKey(type, orderBy, bound, `/range/${side}`);
+    if (typeof bound === 'string' && hashing.utf8(bound).length >= sortedTextBytesMax)
+      throw invalid(
+        'invalid_value',
+        `/range/${side}`,
+        `A bound must have fewer than ${sortedTextBytesMax} bytes.`,
+      );
+  }
+  if (new Set(bounds.map(([, bound]) => typeof bound)).size > 1)
+    throw invalid('invalid_value', '/range', 'Both bounds of a range must have the same type.');
+  return range;
+}
+
+/** A value of the wrong type would match nothing, and the empty page would hide the mistake. */
+function checkKey(type: EntityType, field: IndexedField, key: Json, path: string): Json {
+  if (!isStorable(key)) throw invalid('invalid_value', path, 'The text holds U+0000 or a lone surrogate.');
+  if (field.shape === 'elements' && typeof key === 'object' && key !== null)
+    throw invalid('invalid_value', path, `Name one element of the set '${field.name}'.`);
+  const expected = keyTypeOf(type, field);
+  if (key === null || expected === undefined || typeof key === expected) return key;
+  throw invalid('invalid_value', path, `The field '${field.name}' needs a ${expected} here.`);
+}
+
+/** The `typeof` of all keys of a field, besides null; `undefined` if they can have several types. */
+function keyTypeOf(type: EntityType, { name, shape, missing }: IndexedField): string | undefined {
+  const { description } = fieldOf(type, name).policy;
+  const schema = isObject(description) ? description.schema : undefined;
+  if (schema !== undefined || shape === 'elements')
+    return scalarTypeOf(schema ?? null)?.type.replace('integer', 'number');
+  // Of the policies without a schema, only the registers of a maximum or minimum start as null.
+  return missing === null ? 'number' : typeof missing;
+}
+
+export function invalid(code: ErrorCode, path: string, detail: string): OperatingError {
+  return new OperatingError(code, detail, { fields: [{ path, code, detail }] });
+}

@@ -1,0 +1,209 @@
+import { describe, expect, it } from 'vitest';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import type { Level } from '@atoll/core/sessions/level.js';
+import { defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import type { EntityQuery, QueryOutcome } from '../ports/service.js';
+
+const fields = { board: lastWriterWins(), rank: lastWriterWins() };
+const indexes = { byBoard: { by: ['board'], orderBy: 'rank' } } as const;
+const payment = entity({ fields, indexes, consistency: 'strong', acks: 'local' });
+const types = defineAtoll({ entities: { card: entity({ fields, indexes }), payment } }).entityTypes;
+const withoutIndex = defineAtoll({ entities: { card: entity({ fields }), payment } }).entityTypes;
+const regions = ['us', 'eu', 'ap'];
+const bounded = (otherwise: 'fetch' | 'refuse'): Level => ({ kind: 'bounded', maxMillis: 1_000, otherwise });
+
+interface Call {
+  readonly type?: string;
+  readonly session?: string;
+  readonly level?: Level;
+}
+
+async function started(options: Partial<MemoryWorldOptions> = {}) {
+  const world = await MemoryWorld.started({ regions, types, ...options });
+  const submit = async (region: string, id: string, value: JsonObject | null, call: Call = {}) => {
+    const { type = 'card', session } = call;
+    const operations = Object.entries(value ?? {}).map(([field, to]) => ({ field, op: 'set', value: to }));
+    const command = { entity: { type, id }, kind: value ? 'update' : 'delete', operations } as const;
+    const writing = world
+      .region(region)
+      .submit({ ...command, ...(session && { session }) }, { maxWaitMillis: 10_000, acks: 'local' });
+    return (await world.run(writing)).session;
+  };
+  const query = (region: string, { type = 'card', ...call }: Call = {}, more: Partial<EntityQuery> = {}) => {
+    const asked = { index: 'byBoard', where: { board: 'b' }, limit: 100, ...more };
+    return world.run(world.region(region).query(type, asked, { ...call, maxWaitMillis: 1_000 }));
+  };
+  const isolate = (region: string): void =>
+    world.links.isolate(
+      region,
+      regions.filter((other) => other !== region),
+    );
+  return { world, submit, query, isolate };
+}
+
+const idsOf = ({ outcomes }: QueryOutcome): readonly string[] => outcomes.map(({ entity: { id } }) => id);
+
+describe('a query in a session', () => {
+  it('finds the own write in another region, or fails while that lacks it', async () => {
+    const { world, submit, query, isolate } = await started();
+    isolate('eu');
+    const session = await submit('us', '1', { board: 'b' });
+    await expect(query('eu', { session })).rejects.toMatchObject({ code: 'not_caught_up' });
+    const eventual = await query('eu', { session, level: { kind: 'eventual' } });
+    expect(idsOf(eventual)).toEqual([]);
+    await expect(query('eu', { session: eventual.session })).rejects.toMatchObject({ code: 'not_caught_up' });
+    world.links.healAll();
+    expect(idsOf(await query('eu', { session }))).toEqual(['1']);
+  });
+
+  it.each([
+    ['has moved to another board', { board: 'c' }],
+    ['was deleted', null],
+  ])('does not show an entity again that %s', async (_what, change) => {
+    const { world, submit, query, isolate } = await started();
+    await submit('us', '1', { board: 'b' });
+    await world.converged();
+    isolate('eu');
+    await submit('us', '1', change);
+    const page = await query('us');
+    expect([idsOf(page), idsOf(await query('eu'))]).toEqual([[], ['1']]);
+    await expect(query('eu', { session: page.session })).rejects.toMatchObject({ code: 'not_caught_up' });
+  });
+
+  it('waits for an undecided event only if it is of its type, and the session covers it', async () => {
+    const { world, submit, query, isolate } = await started({ shards: 1 });
+    await submit('us', 'decided', { board: 'b' }, { type: 'payment' });
+    await world.run(world.region('us').handover(0, 'us', false));
+    await world.converged();
+    isolate('us');
+    const paid = await submit('us', 'undecided', { board: 'b' }, { type: 'payment' });
+    const before = await query('us', { type: 'payment' });
+    expect(idsOf(await query('us', { type: 'payment', session: before.session }))).toEqual(['decided']);
+    await expect(query('us', { type: 'payment', session: paid })).rejects.toMatchObject({
+      code: 'not_caught_up',
+    });
+
+    expect(idsOf(await query('us', { session: await submit('us', '1', { board: 'b' }) }))).toEqual(['1']);
+    // The card is applied, although the cursor `applied` is still before the payment.
+    const { session } = await query('us');
+    await expect(query('eu', { session })).rejects.toMatchObject({ code: 'not_caught_up' });
+  });
+});
+
+describe('a query at a level', () => {
+  it('quorum has what a majority stores, and fails without one', async () => {
+    const { world, submit, query, isolate } = await started();
+    world.links.cut('us', 'eu');
+    await submit('us', '1', { board: 'b' });
+    await world.clock.until(() => world.storedOf('ap', 'us', 'card', '1') === 1, 'ap stores the card');
+    expect(idsOf(await query('eu'))).toEqual([]);
+    expect(idsOf(await query('eu', { level: { kind: 'quorum' } }))).toEqual(['1']);
+    isolate('eu');
+    await expect(query('eu', { level: { kind: 'quorum' } })).rejects.toMatchObject({ code: 'no_quorum' });
+  });
+
+  it('bounded is refused when a region is silent, also for an empty page', async () => {
+    const { world, query, isolate } = await started();
+    expect((await query('eu', { level: bounded('fetch') })).stalenessMillis).toBeLessThanOrEqual(1_000);
+    isolate('us');
+    await world.clock.advance(2_000);
+    await expect(query('eu', { level: bounded('refuse') })).rejects.toMatchObject({ code: 'too_stale' });
+    expect((await query('eu')).stalenessMillis).toBeGreaterThanOrEqual(2_000);
+  });
+
+  it('strong is not available', async () => {
+    const { query } = await started();
+    await expect(query('us', { type: 'payment', level: { kind: 'strong' } })).rejects.toMatchObject({
+      code: 'level_not_available',
+    });
+  });
+});
+
+describe('the pages of a query', () => {
+  it.each(['asc', 'desc'] as const)('continue in any region, in the order %s', async (order) => {
+    const { world, submit, query } = await started();
+    const ranks = [null, false, true, -2, -1.5, 0, 3, 3, 10, '', 'a', 'a', 'ä', ['last']];
+    const ids = ranks.map((_, place) => `\ufeff ${String(place).padStart(2, '0')}\n`);
+    for (const [place, id] of [...ids.entries()].reverse())
+      await submit('us', id, { board: 'b', rank: ranks[place] ?? null });
+    await world.converged();
+    const found: string[] = [];
+    let after: string | undefined;
+    for (let pages = 0; pages < ids.length / 2; pages += 1) {
+      const page = await query(regions[pages % 3]!, {}, { order, after, limit: 2, countMax: 100 });
+      expect(page.count).toBe(ids.length);
+      found.push(...idsOf(page));
+      after = page.next;
+    }
+    expect([found, after]).toEqual([order === 'asc' ? ids : ids.toReversed(), undefined]);
+  });
+
+  it('do not continue another query', async () => {
+    const { submit, query } = await started();
+    for (const id of ['1', '2']) await submit('us', id, { board: 'b' });
+    const { next: after } = await query('us', {}, { limit: 1 });
+    for (const other of [{ order: 'desc' as const }, { where: { board: 'c' } }])
+      await expect(query('us', {}, { after, ...other })).rejects.toThrow('belongs to a query with another');
+    await expect(query('us', { type: 'payment' }, { after })).rejects.toThrow(
+      'belongs to a query with another',
+    );
+  });
+});
+
+describe('an index', () => {
+  it('fails queries with its progress while it is built, and answers one that waits', async () => {
+    const releases = new Map([['us', withoutIndex]]);
+    const { world, submit, query } = await started({ releases });
+    for (const id of ['1', '2', '3']) await submit('us', id, { board: 'b' });
+    await expect(query('us')).rejects.toMatchObject({ code: 'unknown_index' });
+    const database = world.databases.get('us')!;
+    database.indexBuildStep = 0;
+    releases.clear();
+    await world.restart('us');
+    await expect(query('us')).rejects.toMatchObject({
+      code: 'index_not_ready',
+      retryable: true,
+      members: { progress: { done: 0, total: 3 } },
+    });
+    world.clock.after(100, () => (database.indexBuildStep = 1));
+    expect(idsOf(await query('us'))).toEqual(['1', '2', '3']);
+  });
+
+  it('is built although the database was down at first, and again if it was removed', async () => {
+    const { world, query } = await started({ regions: ['us'] });
+    await query('us');
+    const { indexes: stored } = world.databases.get('us')!;
+    stored.clear();
+    world.clock.after(0, () => world.stoppedDatabases.add('us'));
+    world.clock.after(300, () => world.stoppedDatabases.clear());
+    expect(idsOf(await query('us'))).toEqual([]);
+    expect(stored.size).toBe(1);
+  });
+
+  it('is removed when no process has declared it for 24 hours', async () => {
+    const releases = new Map([['us', types]]);
+    const slow = {
+      leaseMillis: 600_000,
+      renewMillis: 60_000,
+      heartbeatMillis: 60_000,
+      clockPollMillis: 60_000,
+    };
+    const { world, query } = await started({
+      regions: ['us'],
+      shards: 1,
+      releases,
+      timing: new Map([['us', slow]]),
+    });
+    await query('us');
+    releases.set('us', withoutIndex);
+    await world.restart('us');
+    const { indexes: stored } = world.databases.get('us')!;
+    const afterHours = async (hours: number): Promise<number> => {
+      for (const record of stored.values()) record.declaredMillis -= hours * 3_600_000;
+      await world.clock.advance(601_000);
+      return stored.size;
+    };
+    expect([await afterHours(23), await afterHours(1)]).toEqual([2, 1]);
+  });
+});

@@ -1,0 +1,186 @@
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { combineSessions, firstUncovered, type SessionCursors } from '@atoll/core/sessions/session-token.js';
+import type { Level } from '@atoll/core/sessions/level.js';
+import type { RegionCursors } from '../anti-entropy/region-cursors.js';
+import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';
+import { sleep } from '../ports/clock.js';
+import type { IndexPage, IndexQuery } from '../ports/entity-indexes.js';
+import {
+  TooStale,
+  type CallOptions,
+  type EntityQuery,
+  type QueryOutcome,
+  type ReadOptions,
+} from '../ports/service.js';
+import type { FreshReads } from '../reads/fresh-reads.js';
+import { levelOf, type Reader } from '../reads/reader.js';
+import type { Sessions } from '../reads/sessions.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { typeNamed } from '../shard/committed-entities.js';
+import { checkQuery } from './check-query.js';
+import type { IndexBuilder } from './index-builder.js';
+import { formatPageToken, parsePageToken } from './page-token.js';
+
+export interface EntityQueriesParts {
+  readonly cursors: RegionCursors;
+  readonly staleness: Staleness;
+  readonly fresh: FreshReads;
+  readonly sessions: Sessions;
+  readonly reader: Pick<Reader, 'outcomesOf'>;
+  readonly builder: Pick<IndexBuilder, 'progressOf' | 'noteNotReady'>;
+}
+
+interface QueryRequest {
+  readonly query: IndexQuery;
+  readonly level: Level;
+  readonly session: SessionCursors;
+  readonly deadlineMillis: number;
+}
+
+/** By shard: the page has everything that was stored before this time, in monotonic milliseconds; `undefined` if unknown. */
+type FreshSince = readonly (number | undefined)[];
+
+/** Unapplied events that are searched for a quarantined one. */
+const unappliedRowsMax = 100;
+
+/** Answers queries from the indexes in the region's database, at each consistency level but `strong` (PROTOCOL §14). */
+export class EntityQueries {
+  private readonly shards: readonly number[];
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: EntityQueriesParts,
+  ) {
+    this.shards = Array.from({ length: context.identity.shards }, (_, shard) => shard);
+  }
+
+  /** See `RegionService.query`. */
+  async query(typeName: string, asked: EntityQuery, options: ReadOptions): Promise<QueryOutcome> {
+    const { clock, hashing, userTypes } = this.context;
+    const { sessions, reader } = this.parts;
+    const { limit, bytesMax, countMax } = asked;
+    const selection = checkQuery(typeNamed(typeName, userTypes), asked, hashing);
+    const after = asked.after === undefined ? undefined : parsePageToken(selection, asked.after, hashing);
+    const level = levelOf(options);
+    const session = sessions.read(options.session);
+    const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
+    const query = { ...selection, after, limit, bytesMax, countMax };
+    for (;;) {
+      const since = await this.waitForLevel({ query, level, session, deadlineMillis });
+      const page = await this.readPage(query, deadlineMillis);
+      const causal = level.kind === 'causal';
+      const outcomes = await reader.outcomesOf(typeName, page.rows, { since, causal });
+      const stalenessMillis = this.oldestOf(since);
+      if (level.kind === 'bounded' && (stalenessMillis ?? Infinity) > level.maxMillis) {
+        if (clock.monotonicMillis() < deadlineMillis) continue;
+        const detail = `the data was more than ${level.maxMillis} ms old at the deadline`;
+        throw new TooStale('too_stale', detail, { stalenessMillis, regions: [] });
+      }
+      // No entity of the page names the event that has removed another one from it.
+      const seen = [page.lastApplied, ...(causal ? outcomes.map((outcome) => outcome.after) : [])];
+      return {
+        outcomes,
+        next: page.next && formatPageToken(selection, page.next, hashing),
+        count: page.count,
+        session: sessions.issue(seen.reduce(combineSessions, session)),
+        stalenessMillis,
+      };
+    }
+  }
+
+  /** See `RegionService.awaitSession`. */
+  awaitSession(type: string, token: string, { maxWaitMillis }: CallOptions): Promise<void> {
+    const deadlineMillis = this.context.clock.monotonicMillis() + maxWaitMillis;
+    return this.waitUntilApplied(type, this.parts.sessions.readPosition(token), deadlineMillis);
+  }
+
+  private async waitForLevel({ query, level, session, deadlineMillis }: QueryRequest): Promise<FreshSince> {
+    const { fresh, cursors } = this.parts;
+    const waitFor = (required: SessionCursors): Promise<void> =>
+      this.waitUntilApplied(query.index.type, combineSessions(session, required), deadlineMillis);
+    switch (level.kind) {
+      case 'eventual':
+        return this.freshSince('applied');
+      case 'session':
+      case 'causal':
+        await waitFor(session);
+        return this.freshSince('applied');
+      case 'quorum': {
+        const stored = this.shards.map(
+          async (shard) => [shard, await fresh.catchUpWithMajority(shard, deadlineMillis)] as const,
+        );
+        await waitFor(new Map(await Promise.all(stored)));
+        return this.freshSince('applied');
+      }
+      case 'bounded': {
+        const bound = { which: (): Promise<CursorKind> => Promise.resolve('stored'), deadlineMillis };
+        await Promise.all(this.shards.map((shard) => fresh.ensureFresh(shard, level, bound)));
+        const since = this.freshSince('stored');
+        await waitFor(cursors.all('stored'));
+        return since;
+      }
+      case 'strong':
+        throw new OperatingError(
+          'level_not_available',
+          'A query spans all shards, so it cannot be strong. Use quorum.',
+        );
+    }
+  }
+
+  /**
+   * Waits until this region stores the events, and has applied those of the type. Events of other types may stay unapplied for as long
+   * as a partition lasts.
+   *
+   * @throws OperatingError not_caught_up, entity_quarantined
+   */
+  private async waitUntilApplied(
+    type: string,
+    within: SessionCursors,
+    deadlineMillis: number,
+  ): Promise<void> {
+    const { log, clock, timing } = this.context;
+    const { cursors } = this.parts;
+    await cursors.waitUntilCovered(within, 'stored', deadlineMillis);
+    while (firstUncovered(within, (shard) => cursors.vector(shard, 'applied'))) {
+      const rows = await log.unappliedOfType(type, within, unappliedRowsMax);
+      const blocking = rows.find(({ state }) => state === 'quarantined') ?? rows[0];
+      if (!blocking) return;
+      const event = `The request depends on ${formatDot(blocking.dot, blocking.shard)}, which is`;
+      if (blocking.state === 'quarantined')
+        throw new OperatingError(
+          'entity_quarantined',
+          `${event} quarantined in this region until an operator acts.`,
+        );
+      const leftMillis = deadlineMillis - clock.monotonicMillis();
+      if (leftMillis <= 0)
+        throw new OperatingError('not_caught_up', `${event} not applied in this region yet.`);
+      await sleep(clock, Math.min(leftMillis, timing.cursorPollMillis));
+    }
+  }
+
+  /** Waits for the build of the index. @throws OperatingError index_not_ready */
+  private async readPage(query: IndexQuery, deadlineMillis: number): Promise<IndexPage> {
+    const { log, progress } = this.context;
+    const { builder } = this.parts;
+    for (;;) {
+      const result = await log.queryIndex(query);
+      if (result.kind === 'page') return result;
+      builder.noteNotReady(query.index, result.progress);
+      if (await progress.until(() => builder.progressOf(query.index).isReady, deadlineMillis)) continue;
+      const { done, total } = builder.progressOf(query.index);
+      const detail = `This region is still building the index: ${done} of ${total} entities are done.`;
+      throw new OperatingError('index_not_ready', detail, { members: { progress: { done, total } } });
+    }
+  }
+
+  private freshSince(cursor: CursorKind): FreshSince {
+    return this.shards.map((shard) => this.parts.staleness.since(shard, cursor));
+  }
+
+  /** Each shard counts, also one without an entity on the page: the page may lack one. */
+  private oldestOf(since: FreshSince): number | null {
+    const known = since.filter((millis) => millis !== undefined);
+    return known.length < since.length ? null : this.parts.staleness.age(Math.min(...known));
+  }
+}

@@ -1,0 +1,135 @@
+import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
+import { sleep } from '../ports/clock.js';
+import type { IndexProgress } from '../ports/entity-indexes.js';
+import type { IndexStatus } from '../ports/service.js';
+import { isStorageError } from '../runtime/errors.js';
+import { Interval } from '../runtime/interval.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { Signal } from '../runtime/signal.js';
+
+/** An index that no process declares stays so long, so that a rollback does not have to build it again. */
+const unusedIndexMillis = 24 * 3_600_000;
+const declareIntervalMillis = 600_000;
+/** As long as a step, so that a build uses half of one connection. */
+const stepPauseMillis = 10;
+
+interface DeclaredIndex {
+  readonly type: string;
+  readonly name: string;
+  readonly definition: IndexDefinition;
+}
+
+const unknownProgress: IndexProgress = { isReady: false, done: 0, total: 0 };
+
+/** Stores and builds the indexes that this process declares, and removes those that no process declares any more (PROTOCOL §14). */
+export class IndexBuilder {
+  private readonly declared: readonly DeclaredIndex[];
+  /** By the identity of the index: what the database has reported last. */
+  private readonly progress = new Map<string, IndexProgress>();
+  private readonly upkeep: Interval;
+  private readonly wake = new Signal();
+  private building: Promise<void> | undefined;
+  private lastFailure: string | undefined;
+
+  constructor(private readonly context: RegionContext) {
+    this.declared = [...context.userTypes.values()].flatMap(({ name: type, indexes = [] }) =>
+      [...indexes].map(([name, definition]) => ({ type, name, definition })),
+    );
+    this.upkeep = new Interval(context.clock, declareIntervalMillis, () => this.removeUnused());
+  }
+
+  start(): void {
+    this.upkeep.start();
+    this.building = this.build();
+  }
+
+  async stop(): Promise<void> {
+    const stopped = this.upkeep.stop();
+    this.wake.notify();
+    await Promise.all([stopped, this.building]);
+  }
+
+  status(): readonly IndexStatus[] {
+    return this.declared.map(({ type, name, definition }) => ({
+      type,
+      name,
+      ...this.progressOf(definition),
+    }));
+  }
+
+  progressOf(index: IndexDefinition): IndexProgress {
+    return this.progress.get(indexIdentity(index)) ?? unknownProgress;
+  }
+
+  /** A query has found that the index is not ready. If it was ready before, another process has removed it, and it is built again. */
+  noteNotReady(index: IndexDefinition, progress: IndexProgress): void {
+    if (this.progressOf(index).isReady) this.wake.notify();
+    this.progress.set(indexIdentity(index), progress);
+  }
+
+  private async build(): Promise<void> {
+    const { clock, timing } = this.context;
+    let stalls = 0;
+    let hasAdvanced = false;
+    while (!this.upkeep.isStopping) {
+      const open = this.definitions().filter((index) => !this.progressOf(index).isReady);
+      if (open.length === 0) {
+        hasAdvanced = false;
+        await this.wake.wait();
+        continue;
+      }
+      hasAdvanced = await this.step(open, { mayBeUnstored: !hasAdvanced });
+      stalls = hasAdvanced ? 0 : stalls + 1;
+      const backoffMillis = Math.min(timing.retryMillis * 2 ** (stalls - 1), timing.retryMillisMax);
+      await this.wake.wait(clock, hasAdvanced ? stepPauseMillis : backoffMillis);
+    }
+  }
+
+  /** Does one step for each index. @returns whether a build has advanced */
+  private async step(
+    open: readonly IndexDefinition[],
+    { mayBeUnstored }: { readonly mayBeUnstored: boolean },
+  ): Promise<boolean> {
+    const { log } = this.context;
+    let hasAdvanced = false;
+    try {
+      if (mayBeUnstored) await log.declareIndexes(open);
+      for (const index of open) {
+        if (this.upkeep.isStopping) break;
+        const before = this.progressOf(index);
+        const after = await log.buildIndex(index);
+        this.progress.set(indexIdentity(index), after);
+        hasAdvanced ||= after.isReady || after.done > before.done;
+        if (after.isReady) this.context.progress.notify();
+      }
+    } catch (error) {
+      this.logFailure(error);
+    }
+    return hasAdvanced;
+  }
+
+  private async removeUnused(): Promise<void> {
+    const { log, clock } = this.context;
+    try {
+      if (this.declared.length > 0) await log.declareIndexes(this.definitions());
+      while (!this.upkeep.isStopping && (await log.removeUnusedIndexes(unusedIndexMillis)))
+        await sleep(clock, stepPauseMillis);
+    } catch (error) {
+      this.logFailure(error);
+    }
+  }
+
+  private definitions(): readonly IndexDefinition[] {
+    return this.declared.map(({ definition }) => definition);
+  }
+
+  /** Logs a failure that repeats only once. */
+  private logFailure(error: unknown): void {
+    if (!isStorageError(error)) throw error;
+    if (error.message !== this.lastFailure)
+      this.context.telemetry.log('warn', 'work on the indexes failed, and is repeated', {
+        reason: error.message,
+      });
+    this.lastFailure = error.message;
+  }
+}
