@@ -688,4 +688,13 @@ export const mutants = [
     spec: 'libs/core/entity/type-compatibility.spec.ts',
     test: 'have the fields and statuses of both',
   },
+  {
+    rule: '§14',
+    name: 'the token of a page covers only its entities',
+    file: 'libs/engine/queries/entity-queries.ts',
+    find: 'page.lastApplied,',
+    replace: '...result.outcomes.map((one) => one.after),',
+    spec: 'libs/engine/queries/entity-queries.spec.ts',
+    test: 'does not show an entity again that was deleted',
+  },
 ];

@@ -109,7 +109,22 @@ describe('a query at a level', () => {
     isolate('us');
     await world.clock.advance(2_000);
     await expect(query('eu', { level: bounded('refuse') })).rejects.toMatchObject({ code: 'too_stale' });
+    expect(world.count('reads_refused_total')).toBe(1);
     expect((await query('eu')).stalenessMillis).toBeGreaterThanOrEqual(2_000);
+  });
+
+  it('bounded waits for an unapplied event only if it is of its type, and older than the bound', async () => {
+    const { world, submit, query } = await started({ shards: 1 });
+    await submit('us', 'decided', { board: 'b' }, { type: 'payment' });
+    await world.run(world.region('us').handover(0, 'us', false));
+    await world.clock.advance(1_000);
+    for (const region of ['eu', 'ap']) world.fullDisks.add(region);
+    await submit('us', 'undecided', { board: 'b' }, { type: 'payment' });
+    const payments = { type: 'payment', level: bounded('fetch') };
+    expect(idsOf(await query('us', payments))).toEqual(['decided']);
+    await world.clock.advance(1_100);
+    expect(idsOf(await query('us', { level: bounded('fetch') }))).toEqual([]);
+    await expect(query('us', payments)).rejects.toMatchObject({ code: 'not_caught_up' });
   });
 
   it('strong is not available', async () => {

@@ -58,7 +58,7 @@ export class EntityQueries {
   /** See `RegionService.query`. */
   async query(typeName: string, asked: EntityQuery, options: ReadOptions): Promise<QueryOutcome> {
     const { clock, hashing, userTypes } = this.context;
-    const { sessions, reader } = this.parts;
+    const { sessions } = this.parts;
     const { limit, bytesMax, countMax } = asked;
     const selection = checkQuery(typeNamed(typeName, userTypes), asked, hashing);
     const after = asked.after === undefined ? undefined : parsePageToken(selection, asked.after, hashing);
@@ -66,33 +66,50 @@ export class EntityQueries {
     const session = sessions.read(options.session);
     const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
     const query = { ...selection, after, limit, bytesMax, countMax };
-    for (;;) {
-      const since = await this.waitForLevel({ query, level, session, deadlineMillis });
-      const page = await this.readPage(query, deadlineMillis);
-      const causal = level.kind === 'causal';
-      const outcomes = await reader.outcomesOf(typeName, page.rows, { since, causal });
-      const stalenessMillis = this.oldestOf(since);
-      if (level.kind === 'bounded' && (stalenessMillis ?? Infinity) > level.maxMillis) {
-        if (clock.monotonicMillis() < deadlineMillis) continue;
-        const detail = `the data was more than ${level.maxMillis} ms old at the deadline`;
-        throw new TooStale('too_stale', detail, { stalenessMillis, regions: [] });
-      }
-      // No entity of the page names the event that has removed another one from it.
-      const seen = [page.lastApplied, ...(causal ? outcomes.map((outcome) => outcome.after) : [])];
-      return {
-        outcomes,
-        next: page.next && formatPageToken(selection, page.next, hashing),
-        count: page.count,
-        session: sessions.issue(seen.reduce(combineSessions, session)),
-        stalenessMillis,
-      };
-    }
+    const { page, ...result } = await this.readAtLevel({ query, level, session, deadlineMillis });
+    // No entity of the page names the event that has removed another one from it.
+    const seen = [
+      page.lastApplied,
+      ...(level.kind === 'causal' ? result.outcomes.map((one) => one.after) : []),
+    ];
+    return {
+      ...result,
+      next: page.next && formatPageToken(selection, page.next, hashing),
+      count: page.count,
+      session: sessions.issue(seen.reduce(combineSessions, session)),
+    };
   }
 
   /** See `RegionService.awaitSession`. */
   awaitSession(type: string, token: string, { maxWaitMillis }: CallOptions): Promise<void> {
     const deadlineMillis = this.context.clock.monotonicMillis() + maxWaitMillis;
     return this.waitUntilApplied(type, this.parts.sessions.readPosition(token), deadlineMillis);
+  }
+
+  /** Reads again if the data has become too old for a bounded query meanwhile. */
+  private async readAtLevel(
+    request: QueryRequest,
+  ): Promise<Pick<QueryOutcome, 'outcomes' | 'stalenessMillis'> & { readonly page: IndexPage }> {
+    const { clock, telemetry } = this.context;
+    const { query, level, deadlineMillis } = request;
+    const causal = level.kind === 'causal';
+    try {
+      for (;;) {
+        const since = await this.waitForLevel(request);
+        const page = await this.readPage(query, deadlineMillis);
+        const outcomes = await this.parts.reader.outcomesOf(query.index.type, page.rows, { since, causal });
+        const stalenessMillis = this.oldestOf(since);
+        if (level.kind !== 'bounded' || (stalenessMillis ?? Infinity) <= level.maxMillis)
+          return { page, outcomes, stalenessMillis };
+        if (clock.monotonicMillis() < deadlineMillis) continue;
+        const detail = `the data was more than ${level.maxMillis} ms old at the deadline`;
+        throw new TooStale('too_stale', detail, { stalenessMillis, regions: [] });
+      }
+    } catch (error) {
+      if (error instanceof OperatingError && (level.kind === 'bounded' || level.kind === 'quorum'))
+        telemetry.count('reads_refused_total', { level: level.kind, code: error.code });
+      throw error;
+    }
   }
 
   private async waitForLevel({ query, level, session, deadlineMillis }: QueryRequest): Promise<FreshSince> {
@@ -116,8 +133,10 @@ export class EntityQueries {
       case 'bounded': {
         const bound = { which: (): Promise<CursorKind> => Promise.resolve('stored'), deadlineMillis };
         await Promise.all(this.shards.map((shard) => fresh.ensureFresh(shard, level, bound)));
-        const since = this.freshSince('stored');
-        await waitFor(cursors.all('stored'));
+        // Unapplied events that are younger than the bound delay nothing.
+        const isFresh = (this.oldestOf(this.freshSince('applied')) ?? Infinity) <= level.maxMillis;
+        const since = this.freshSince(isFresh ? 'applied' : 'stored');
+        await waitFor(isFresh ? session : cursors.all('stored'));
         return since;
       }
       case 'strong':
