@@ -16,6 +16,7 @@ import { catchUpBenchmark } from './benchmarks/catch-up.js';
 import { conflictsBenchmark } from './benchmarks/conflicts.js';
 import { distanceBenchmark } from './benchmarks/distance.js';
 import { growthBenchmark } from './benchmarks/growth.js';
+import { indexesBenchmark } from './benchmarks/indexes.js';
 import { lagBenchmark } from './benchmarks/lag.js';
 import { latencyBenchmark } from './benchmarks/latency.js';
 import { overloadBenchmark } from './benchmarks/overload.js';
@@ -35,6 +36,7 @@ const benchmarks: readonly Benchmark[] = [
   writeBenchmark,
   readBenchmark,
   requestsBenchmark,
+  indexesBenchmark,
   applyBenchmark,
   textBenchmark,
   conflictsBenchmark,

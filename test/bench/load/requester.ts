@@ -4,6 +4,7 @@ import { GrpcTestClient } from '../../api/grpc-client.js';
 import { serveContender } from '../contender.js';
 import { documentId, documentLoad } from './documents.js';
 import { closedLoop, type LoopResult } from './loops.js';
+import { customerOf, pageOrders } from './orders.js';
 
 export interface RequesterSettings {
   /** Base URLs by name. `atoll` is a region. */
@@ -35,6 +36,7 @@ export async function openRequester({ urls, region, grpc, documents }: Requester
   const session = atoll.session() as unknown as SessionOfDocuments;
   const nextId = (): string => documentId(load.nextRank());
   const nextIds = (): readonly string[] => Array.from({ length: requestBatch }, nextId);
+  const anyCustomer = () => ({ customer: customerOf(Math.floor(Math.random() * documents), documents) });
   const operation = () => ({ field: 'body', op: 'set', value: load.nextBody() });
   const rpcOperation = () => ({
     field: 'body',
@@ -62,6 +64,14 @@ export async function openRequester({ urls, region, grpc, documents }: Requester
     'plain read': (target: string) => http(target, 'GET', `/documents/${nextId()}`),
     'plain write': (target: string) =>
       http(target, 'POST', `/documents/${nextId()}`, { body: load.nextBody() }),
+    'plain query': (target: string) => http(target, 'POST', '/orders/query', anyCustomer()),
+    'HTTP query': (target: string) =>
+      http(target, 'POST', '/v1/entities/indexedOrder/query', {
+        index: 'byCustomer',
+        where: anyCustomer(),
+        order: 'desc',
+        limit: pageOrders,
+      }),
     'HTTP read': (target: string) => http(target, 'GET', `/v1/entities/document/${nextId()}`),
     'HTTP write': (target: string) =>
       http(target, 'POST', `/v1/entities/document/${nextId()}/changes`, { operations: [operation()] }),
@@ -120,7 +130,8 @@ export async function openRequester({ urls, region, grpc, documents }: Requester
 
 /** How a request is sent, and what it does. `plain` is for the handlers without Atoll. */
 export type RequestKind =
-  | `plain ${'read' | 'write'}`
+  | `plain ${'read' | 'write' | 'query'}`
+  | 'HTTP query'
   | `${'HTTP' | 'gRPC' | 'client'} ${'read' | 'write' | 'batch of reads' | 'batch of writes'}`;
 
 interface SessionOfDocuments {

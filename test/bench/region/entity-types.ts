@@ -15,10 +15,25 @@ import {
 
 const bodies = z.string().max(4096);
 
-/** `document` is what most benchmarks write to. The other types have one merge policy each. */
+const orderFields = {
+  body: lastWriterWins(bodies),
+  customer: lastWriterWins(z.string()),
+  status: lastWriterWins(z.string()),
+  placedAt: lastWriterWins(z.number()),
+};
+
+/** `document` is what most benchmarks write to. The orders are for `indexes`. The other types have one merge policy each. */
 const declaration = defineAtoll({
   entities: {
     document: entity({ fields: { body: lastWriterWins(bodies) } }),
+    order: entity({ fields: orderFields }),
+    indexedOrder: entity({
+      fields: orderFields,
+      indexes: {
+        byCustomer: { by: ['customer'], orderBy: 'placedAt' },
+        byStatus: { by: ['status'], orderBy: 'placedAt' },
+      },
+    }),
     choice: entity({ fields: { body: multiValue(bodies) } }),
     tally: entity({ fields: { count: counter() } }),
     tags: entity({ fields: { tags: addWinsSet() } }),

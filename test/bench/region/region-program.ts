@@ -4,8 +4,9 @@ import type { CommandPart, FieldOperation, WriteOutcome } from '@atoll/engine/po
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import { serveContender } from '../contender.js';
-import { documentId, documentLoad } from '../load/documents.js';
+import { documentId, documentLoad, documentsDefault } from '../load/documents.js';
 import { closedLoop, type ClosedLoop, type LoopResult } from '../load/loops.js';
+import { indexedValues, orderId } from '../load/orders.js';
 import { sharedMillis } from '../machine.js';
 import { openRegion } from './open-region.js';
 import type { RegionSettings } from './region-settings.js';
@@ -48,6 +49,11 @@ export interface MixedWrites extends ClosedLoop {
   readonly prefix: string;
 }
 
+export interface OrderWrites extends ClosedLoop {
+  readonly type: string;
+  readonly field: 'body' | 'placedAt';
+}
+
 /** Documents by rank, from `from` on. */
 export interface DocumentRange {
   readonly inFlight: number;
@@ -78,7 +84,7 @@ const pollMillis = 2;
 
 /** A region process whose load generator calls the engine directly. */
 export async function openRegionProgram(settings: RegionProgramSettings) {
-  const { region, documents, processes = 1, recordsCommits = false } = settings;
+  const { region, documents = documentsDefault, processes = 1, recordsCommits = false } = settings;
   const counts = {
     committed: 0,
     received: 0,
@@ -157,6 +163,26 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
     fill({ inFlight, from, count }: DocumentRange): Promise<LoopResult> {
       let next = from;
       return closedLoop({ inFlight, seconds: Infinity, countMax: count }, () => writeDocument(next++));
+    },
+
+    /** Creates as many orders as there are documents. */
+    fillOrders({ type, inFlight }: Pick<OrderWrites, 'type' | 'inFlight'>): Promise<LoopResult> {
+      let next = 0;
+      return closedLoop({ inFlight, seconds: Infinity, countMax: documents }, () => {
+        const values = Object.entries({ body: load.nextBody(), ...indexedValues(next, documents) });
+        const operations = values.map(([field, value]) => ({ field, op: 'set', value }));
+        const entity = { type, id: orderId(next++) };
+        return engine.submit({ entity, kind: 'update', operations }, { maxWaitMillis });
+      });
+    },
+
+    /** Writes one field of orders, by their popularity. */
+    writeOrders({ type, field, ...loop }: OrderWrites): Promise<LoopResult> {
+      return closedLoop(loop, () => {
+        const rank = load.nextRank();
+        const value = field === 'body' ? load.nextBody() : indexedValues(rank, documents).placedAt;
+        return submit(type, orderId(rank), { field, op: 'set', value });
+      });
     },
 
     writeMixed({ policy, hotShare, hotId, prefix, ...loop }: MixedWrites): Promise<LoopResult> {
