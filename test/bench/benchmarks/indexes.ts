@@ -45,7 +45,9 @@ export const indexesBenchmark: Benchmark = {
       await region.fillOrders({ type, inFlight: writesInFlight });
 
     const write = (type: 'order' | 'indexedOrder', field: 'body' | 'placedAt') => () =>
-      measure(context, [region], () => region.writeOrders({ type, field, inFlight: writesInFlight, seconds }));
+      measure(context, [region], () =>
+        region.writeOrders({ type, field, inFlight: writesInFlight, seconds }),
+      );
     const queries = { inFlight: queriesInFlight, seconds };
     const measures = {
       'other field, no index': write('order', 'body'),
@@ -71,7 +73,11 @@ export const indexesBenchmark: Benchmark = {
       targets: [
         atLeast('writes of another field, two indexes / none', otherField, targets.otherField),
         atLeast('writes of a field of both indexes / none', indexedField, targets.indexedField),
-        atMost('queries of a plain handler / Atoll', ratio('query, plain handler', 'query, Atoll'), targets.query),
+        atMost(
+          'queries of a plain handler / Atoll',
+          ratio('query, plain handler', 'query, Atoll'),
+          targets.query,
+        ),
       ],
       figures: { plan: plans[context.scale], rounds },
     };

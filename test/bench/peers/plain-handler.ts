@@ -55,7 +55,8 @@ export async function openPlainHandler({ postgresUrl }: PlainHandlerSettings) {
         body: load.nextBody(),
         ...indexedValues(rank, orders),
       }));
-      const insert = 'insert into plain.purchase select * from json_populate_recordset(null::plain.purchase, $1)';
+      const insert =
+        'insert into plain.purchase select * from json_populate_recordset(null::plain.purchase, $1)';
       await pool.query(insert, [JSON.stringify(rows)]);
       await pool.query('analyze plain.purchase');
     },

@@ -15,6 +15,8 @@ export interface Losses {
   readonly isLost: (shard: number, dot: Dot) => boolean;
 }
 
+export type CheckedRead = Pick<ReadOutcome, 'entity' | 'seen' | 'stalenessMillis'>;
+
 interface CreatedEvent {
   readonly dot: Dot;
   readonly shard: number;
@@ -87,7 +89,7 @@ export class GuaranteeChecks {
    */
   checkRead(
     region: string,
-    read: ReadOutcome,
+    read: CheckedRead,
     asked: { readonly level: Level; readonly atMillis: number },
   ): void {
     const { level, atMillis } = asked;

@@ -9,14 +9,14 @@ import type { Acks } from '@atoll/core/sessions/acks.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
-import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
+import type { WriteOutcome } from '@atoll/engine/ports/service.js';
 import { isAwaited } from '@atoll/engine/shard/unapplied-seqs.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle } from './causal-oracle.js';
 import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
 import { checkGroups } from './group-checks.js';
-import { GuaranteeChecks } from './guarantee-checks.js';
+import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
 import { StrongChecks } from './strong-checks.js';
 
 /** Sees every commit and every response of a run, and checks the invariants at once. */
@@ -101,7 +101,7 @@ export class Observer {
 
   wasRead(
     region: string,
-    read: ReadOutcome,
+    read: CheckedRead,
     asked: { readonly level: Level; readonly atMillis: number },
   ): void {
     this.check(() => this.guarantees.checkRead(region, read, asked));
@@ -116,7 +116,7 @@ export class Observer {
     past: ReadonlySet<string>,
     entity: EntityRef,
     seen: VersionVector,
-    what: 'read' | 'wrote',
+    what: 'read' | 'wrote' | 'queried',
   ): void {
     const missing = this.oracle.missingFrom(past, entity, seen);
     if (missing !== undefined && !this.isRemoved(region))

@@ -8,13 +8,15 @@ import {
   AcksIncomplete,
   type Command,
   type CommandPart,
+  type EntityQuery,
   type RegionService,
   type WriteOutcome,
 } from '@atoll/engine/ports/service.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
 import type { ClientHistory, SentCommand } from '../checks/history-checks.js';
-import { accounts, drawOperations, vault } from './entity-types.js';
+import { checkPages, rowsOf, versionIn, type ObservedPage } from '../checks/query-checks.js';
+import { accounts, drawOperations, indexesOf, vault } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';
 import type { Swarm } from './swarm.js';
 
@@ -70,6 +72,7 @@ export class Client {
       if (random.chance(this.isCausal ? 0.2 : 0.05)) this.region = random.pick(world.regions);
       if (swarm.has('outboxes') && !world.anyProcess(this.region)) await this.failOver();
       if (random.chance(0.3)) await this.read(random.pick(swarm.entities));
+      else if (swarm.has('queries') && random.chance(0.25)) await this.query();
       else if (swarm.has('groups') && random.chance(0.25))
         await (random.chance(0.7) ? this.transfer() : this.readAccounts());
       else await this.change(random.pick(swarm.entities), `${this.id}.${step}`);
@@ -200,6 +203,72 @@ export class Client {
         seen: read.seen,
         owner: (read.value?.['owner'] ?? null) as string | null,
       });
+  }
+
+  /** Reads all pages of a query, each from any region. It prefers the type of its last write, which another region may lack. */
+  private async query(): Promise<void> {
+    const { world, random, swarm } = this;
+    const lastWritten = this.recent.at(-1)?.sent.command.entity;
+    const { type } = lastWritten && random.chance(0.7) ? lastWritten : random.pick(swarm.entities);
+    const [name, { index, keys }] = random.pick([...indexesOf(type, world.releaseOf(this.region))]);
+    const where = Object.fromEntries(index.by.map((field) => [field.name, random.pick(keys)]));
+    const query = {
+      index: name,
+      where,
+      order: random.pick(['asc', 'desc'] as const),
+      limit: random.pick([1, 1, 2, 20]),
+    };
+    const pages: (ObservedPage & { readonly region: string; readonly next: string | undefined })[] = [];
+    do {
+      const page = await this.readPage(type, { ...query, after: pages.at(-1)?.next });
+      if (!page) return;
+      pages.push(page);
+    } while (pages.at(-1)?.next !== undefined);
+    try {
+      const unchanged = checkPages({ index, where: Object.values(where) }, pages);
+      if (unchanged > 1 && pages.some(({ region }) => region !== pages[0]?.region))
+        world.tally('pages from several regions');
+    } catch (error) {
+      world.observer.promiseBroken(error);
+    }
+  }
+
+  /** A page counts as a read of every entity of its type: that an entity is not on it says something about its state too. */
+  private async readPage(type: string, query: EntityQuery) {
+    const { world, random } = this;
+    const region = random.pick(world.regions);
+    const drawn = this.drawLevel();
+    const level: Level = drawn.kind === 'strong' ? { kind: 'quorum' } : drawn;
+    const session = level.kind === 'eventual' ? undefined : this.session;
+    const { observer } = world;
+    let past = session === undefined ? new Set<string>() : observer.oracle.pastOf(this.id);
+    const { memory } = world.database(region);
+    const [before, invokedMillis] = [rowsOf(memory, type), world.now];
+    const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
+    const page = await request(world, region, (service) => service.query(type, query, options));
+    if (page === undefined || page instanceof OperatingError) {
+      this.refused(`${level.kind} query in ${region}`, page);
+      return undefined;
+    }
+    // The page may be of either volume.
+    if (world.database(region).memory !== memory) return undefined;
+    const after = rowsOf(memory, type);
+    const { outcomes, next, stalenessMillis } = page;
+    world.note(`${level.kind} query in ${region}: ${type} ${outcomes.map(({ entity }) => entity.id).join()}`);
+    world.tally(region === this.region ? 'query' : `${level.kind} query in another region`);
+    const asked = past;
+    for (const entity of this.swarm.entities.filter((one) => one.type === type)) {
+      const shown = outcomes.find((outcome) => outcome.entity.id === entity.id);
+      const atMost = { entity, seen: shown?.seen ?? versionIn(after, entity), stalenessMillis };
+      observer.wasRead(region, atMost, { level, atMillis: invokedMillis });
+      observer.checkSession(region, asked, entity, atMost.seen, 'queried');
+      const seen = shown?.seen ?? versionIn(before, entity);
+      observer.oracle.responseReceived(this.id, past, { entity, seen, causal: this.isCausal && !!shown });
+      past = observer.oracle.pastOf(this.id);
+      if (!shown && before.get(entity.id)?.value === null) world.tally('query without a deleted entity');
+    }
+    this.session = page.session;
+    return { outcomes, before, after, region, next };
   }
 
   private drawLevel(): Level {

@@ -1,4 +1,5 @@
 import type { EntityType, EntityTypes, DeleteRule } from '@atoll/core/entity/entity-type.js';
+import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import {
   addWinsMap,
@@ -224,6 +225,36 @@ function fieldsOf(type: string, release: Release): Readonly<Record<string, SimFi
   return { ...fieldsByType[type]?.fields, [visitsField]: visits, ...added[release] };
 }
 
+/** A field that entities are found by, with the keys that clients ask for. */
+interface QueriedField extends IndexedField {
+  readonly keys: readonly Json[];
+}
+
+const queriedSet = (name: string): QueriedField => ({ name, shape: 'elements', missing: [], keys: elements });
+
+/** Entities enter and leave the lists of these fields. */
+const queriedFields = new Map<string, QueriedField>([
+  ['profile', queriedSet('tags')],
+  ['slot', { name: 'open', shape: 'value', missing: false, keys: [true, false] }],
+  ['viewing', { name: 'state', shape: 'value', missing: 'created', keys: states }],
+]);
+
+/** The indexes of a type by name, each with the keys that clients ask for. The release `second` adds one, which has to be built. */
+export function indexesOf(
+  type: string,
+  release: Release,
+): ReadonlyMap<string, { readonly index: IndexDefinition; readonly keys: readonly Json[] }> {
+  const visits: IndexedField = { name: visitsField, shape: 'value', missing: 0 };
+  const fields = [queriedFields.get(type) ?? [], release === 'second' ? queriedSet(addedField) : []].flat();
+  return new Map([
+    [visitsField, { index: { type, by: [], orderBy: visits }, keys: [] }],
+    ...fields.map(({ keys, ...field }) => {
+      const index = { type, by: [field], orderBy: field.shape === 'elements' ? null : visits };
+      return [field.name, { index, keys }] as const;
+    }),
+  ]);
+}
+
 function declare(release: Release): EntityTypes {
   const declared = Object.entries(fieldsByType).filter(
     ([name]) => release !== 'first' || (name !== 'late' && name !== vault.type),
@@ -234,9 +265,18 @@ function declare(release: Release): EntityTypes {
         const fields = new Map(
           Object.entries(fieldsOf(name, release)).map(([field, { policy }]) => [field, { policy }]),
         );
+        const indexes = new Map([...indexesOf(name, release)].map(([key, { index }]) => [key, index]));
         return [
           name,
-          { name, schemaVersion: 1, onDelete, consistency, ...(partitionBy && { partitionBy }), fields },
+          {
+            name,
+            schemaVersion: 1,
+            onDelete,
+            consistency,
+            ...(partitionBy && { partitionBy }),
+            fields,
+            indexes,
+          },
         ];
       },
     ),
