@@ -135,15 +135,21 @@ export async function listStates(
   return rows.map(readState);
 }
 
-/** What `readListed` reads, of a row named `entity`. */
-export const listedColumns = `entity.type, entity.id, entity.shard, entity.state, entity.value, exists (
-  select from atoll.unapplied_event as unapplied
-  where unapplied.entity_type = entity.type and unapplied.entity_id = entity.id and unapplied.state = 'quarantined')`;
+/**
+ * What `readListed` reads, of a row named `entity`.
+ *
+ * @param mayBeQuarantined a condition that saves a lookup for each row if it is false
+ */
+export function listedColumns(mayBeQuarantined = 'true'): string {
+  return `entity.type, entity.id, entity.shard, entity.state, entity.value, ${mayBeQuarantined} and exists (
+    select from atoll.unapplied_event as unapplied
+    where unapplied.entity_type = entity.type and unapplied.entity_id = entity.id and unapplied.state = 'quarantined')`;
+}
 
 const readEntityPage: Statement = {
   name: 'atoll_list_entities',
   text: `
-    select ${listedColumns}
+    select ${listedColumns()}
     from (
       select page.*, sum(octet_length(state)) over (order by id rows unbounded preceding) - octet_length(state) as before
       from (

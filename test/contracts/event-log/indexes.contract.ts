@@ -250,6 +250,18 @@ export function indexesContract(opened: () => { readonly log: EventLog; readonly
     );
   });
 
+  test('keep types apart whose long names begin alike', async () => {
+    const [one, other] = ['a', 'A'].map((end) => 'x'.repeat(63) + end) as [string, string];
+    const of = (name: string, id: string): EntityRow => ({ ...row(id), entity: { type: name, id } });
+    await expectAfter(
+      [[of(one, 'a'), of(one, 'b'), of(other, 'b'), of(other, 'c')], [{ ...of(one, 'b'), value: null }]],
+      [
+        [{ index: { ...byRank, type: one } }, ['a']],
+        [{ index: { ...byRank, type: other } }, ['b', 'c']],
+      ],
+    );
+  });
+
   test('take texts of 100 KB and the longest id, and order texts by their first 256 bytes', async () => {
     const long = noise(34_000, 'text');
     const [first, second, third, fourth] = ['a', 'b', 'c', 'd'].map((start) => start + noise(799, start)) as [

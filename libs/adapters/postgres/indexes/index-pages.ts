@@ -22,7 +22,7 @@ const bounds = `
   from (
     select atoll.group_key(id, atoll.parse_value($2)) as prefix,
       atoll.sort_key($3) as gt, atoll.sort_key($4) as gte, atoll.sort_key($5) as lt, atoll.sort_key($6) as lte
-    from stored where built_to is null offset 0
+    from index where built_to is null offset 0
   ) as given`;
 
 /** Where the page starts and ends. Both conditions are ranges of the primary key, so a late page of equal keys costs no more. */
@@ -42,7 +42,7 @@ const lastApplied = `
       where last.shard = cursor.shard and last.actor = cursor.actor and not ${isUnapplied('last.seq - 1')}
       order by last.seq desc limit 1
     ) else stored end]) as seqs
-    from atoll.cursor group by actor
+    from cursors as cursor group by actor
   ) as streams`;
 
 function isUnapplied(seq: string): string {
@@ -53,14 +53,19 @@ function isUnapplied(seq: string): string {
 /** Bytes of a key before its sort key: see `group_key` in the migrations. */
 const groupKeyBytes = 20;
 
-/** Columns of the first row. They are null in the rows of the entities. */
+/** The columns before `place`. Only the first row has them; each further row is an entity. */
 const summaryColumns = 6;
 
-/** One statement, so everything is of one snapshot. It reads one more entry than the page has, to know whether another page follows. */
+/**
+ * One statement, so everything is of one snapshot. It reads one more entry than the page has, to know whether another page follows.
+ *
+ * Parameters: 1 hash of the index, 2 `where`, 3 to 6 the bounds, 7 and 8 `after`, 9 `limit`, 10 `bytesMax`, 11 `countMax`.
+ */
 function pageStatement(order: IndexQuery['order']): Statement {
   const { isAfterStart, start, isBeforeEnd } = directions[order];
   const text = `
-    with stored as materialized (select * from atoll.entity_index where hash = $1),
+    with index as materialized (select * from atoll.entity_index where hash = $1),
+    cursors as materialized (select shard, actor, stored, applied from atoll.cursor),
     bounds as materialized (${bounds}),
     entries as materialized (
       select entry.*, row_number() over () as place
@@ -78,13 +83,13 @@ function pageStatement(order: IndexQuery['order']): Statement {
         select from atoll.index_entry where key >= low and key < high limit $11::int8) as counted),
       (${lastApplied}),
       0 as place, null, null, null, null::int2, null::bytea, null::bytea, null::boolean
-    from stored
+    from index
     union all
-    select null, null, null, null, null, null, place, key, ${listedColumns}
+    select null, null, null, null, null, null, place, key, ${listedColumns('exists (select from cursors where applied < stored)')}
     from (
       select place, key, entity.*, sum(octet_length(state)) over (rows unbounded preceding) - octet_length(state) as before
       from entries cross join lateral (
-        select * from atoll.entity where type = (select type from stored) and id = entries.id offset 0
+        select * from atoll.entity where type = (select type from index) and id = entries.id offset 0
       ) as entity
       where place <= $9::int8
     ) as entity

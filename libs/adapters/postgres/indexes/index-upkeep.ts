@@ -19,8 +19,14 @@ import { lockSchema } from '../migrate.js';
 import type { Row, Statement } from '../protocol/binary-query.js';
 import { buildStepSql, hashOf, triggerSql } from './index-sql.js';
 
-/** Longest wait for the lock that changes a trigger. Commits queue behind it, and a vacuum can hold the table for minutes. */
+/** Longest wait for the lock that changes a trigger. Commits queue behind it. */
 const lockMillisMax = 100;
+
+/**
+ * A vacuum holds the table for minutes. Commits do not queue behind the wait for this weaker lock, and Postgres cancels an
+ * autovacuum after a wait of `deadlock_timeout`, by default 1 s.
+ */
+const waitForVacuum = 'set local lock_timeout = 2000; lock table atoll.entity in share update exclusive mode';
 
 /** Locks the rows in one order, so that two processes cannot deadlock. */
 const renewDeclarations: Statement = {
@@ -73,7 +79,8 @@ async function changeIndexes(
   change: (client: ClientBase) => Promise<readonly string[]>,
 ): Promise<void> {
   try {
-    await connections.transaction(`begin; set local lock_timeout = ${lockMillisMax}`, async (client) => {
+    await connections.transaction('begin', async (client) => {
+      await client.query(`${waitForVacuum}; set local lock_timeout = ${lockMillisMax}`);
       await lockSchema(client);
       const types = new Set(await change(client));
       const { rows } = await client.query<{ id: number; definition: string }>(

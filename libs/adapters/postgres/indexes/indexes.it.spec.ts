@@ -1,5 +1,5 @@
 import pg from 'pg';
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, inject, test, vi } from 'vitest';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { LogUnavailable, type EntityRow } from '@atoll/engine/ports/event-log.js';
 import { addWinsSet, lastWriterWins } from '@atoll/schema';
@@ -13,7 +13,7 @@ import {
   removeIndexes,
   type PartialQuery,
 } from '@atoll/test/contracts/event-log/index-fixtures.js';
-import { execute } from '@atoll/test/integration/own-database.js';
+import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 import { viewedType } from '../type-views.js';
@@ -37,7 +37,7 @@ const clients: pg.Client[] = [];
 async function open(applicationName = 'atoll'): Promise<PostgresEventLog> {
   const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards, applicationName });
   logs.push(log);
-  // A vacuum would hold the lock that a new index needs, and change the numbers of pages.
+  // A vacuum would hold locks, and change the numbers of pages.
   await query('alter table atoll.entity set (autovacuum_enabled = off)');
   return log;
 }
@@ -109,6 +109,16 @@ describe('the build of an index', () => {
     expect(await idsOn(log, 'b')).toEqual([idOf(0), idOf(1)]);
   });
 
+  test('waits for a vacuum with a lock that commits do not queue behind', async () => {
+    const log = await open();
+    const vacuum = await holding('lock table atoll.entity in share update exclusive mode');
+    const built = build(log, byBoard);
+    const awaited = `select mode from pg_locks where not granted and pid in (select pid from ${waitsForLock('atoll')})`;
+    await expect.poll(() => query(awaited)).toEqual([['ShareUpdateExclusiveLock']]);
+    await vacuum.query('commit');
+    await built;
+  });
+
   test('ends a step at a locked row, waits for it in the next one, and reads its new value', async () => {
     const log = await open();
     await insertCarts(3, `'board', 'a'`);
@@ -131,12 +141,12 @@ describe('the build of an index', () => {
     await insertCarts(count, `'board', n % ${boards}, 'rank', n, 'tags', array[n % 7]`);
     // No process writes this cart. The builder is killed while it waits for it.
     const last = await holding(`select from atoll.entity where id = '${idOf(count - 1)}' for update`);
-    let isBuilt = false;
+    let isOver = false;
 
     /** Changes carts around the place of the build, in descending order. Those of board 0 stay on it. */
     async function write(log: PostgresEventLog, shard: number): Promise<void> {
       const writer = await Writer.of(log, shard);
-      for (let round = 0; !isBuilt; round += 1) {
+      for (let round = 0; !isOver; round += 1) {
         const outcome = await log.queryIndex({ index: byBoard, where: [0], order: 'asc', limit: 1 });
         const done = outcome.kind === 'not-ready' ? outcome.progress.done : round * 50;
         const near = Array.from({ length: 60 }, (_, at) => (done + count + 45 - at) % (count - 1));
@@ -155,7 +165,7 @@ describe('the build of an index', () => {
     }
 
     async function read(): Promise<void> {
-      while (!isBuilt) {
+      while (!isOver) {
         const outcome = await declaring.queryIndex({
           index: byBoard,
           where: [0],
@@ -179,12 +189,9 @@ describe('the build of an index', () => {
     }
 
     // A deadlock would fail a commit or a step.
-    await Promise.all([
-      write(declaring, 0),
-      write(lacking, 1),
-      read(),
-      buildTwice().finally(() => (isBuilt = true)),
-    ]);
+    const running = [write(declaring, 0), write(lacking, 1), read(), buildTwice()];
+    await Promise.race(running).finally(() => (isOver = true));
+    await Promise.all(running);
     const entities = await declaring.listEntities('cart', undefined, count);
     let entries = 0;
     for (const index of [byBoard, byTag])
@@ -226,6 +233,24 @@ test('a row that is deleted from the table loses its entries', async () => {
   await insertCarts(2, `'board', 'a', 'tags', array[1, 2]`);
   await query(`delete from atoll.entity where id = '${idOf(0)}'`);
   expect(await query('select id, count(*)::int from atoll.index_entry group by id')).toEqual([[idOf(1), 3]]);
+});
+
+test('a database that is restored from a dump has its indexes, and maintains them', async () => {
+  const log = await open();
+  await log.createTypeViews([viewedType(type)]);
+  await insertCarts(2, `'board', 'a'`);
+  await build(log, byBoard);
+  const copy = await OwnDatabase.create(inject('devStack'), inject('devStack').regions[0]?.region ?? '');
+  try {
+    await copy.copyFrom(database.url);
+    await execute(copy.url, moveTo('b', 1));
+    const ids = (board: string): string => `atoll_data.ids('cart', 'it', '["${board}"]') as ${board}`;
+    expect(await execute(copy.url, `select ${ids('a')}, ${ids('b')}`)).toEqual([
+      { a: [idOf(0)], b: [idOf(1)] },
+    ]);
+  } finally {
+    await copy.drop();
+  }
 });
 
 test('with 100 000 entities, a page reads at most 160 pages of Postgres, and writes of other fields change no entry', async () => {
