@@ -33,12 +33,12 @@ A value on the command line has the type that its field declares. For text, \`--
 
 ## Output
 
-With \`--output json\`, standard output contains one JSON document, or one line of JSON per result for \`export\`, \`watch\` and \`--watch\`. Progress and errors go to standard error.
+With \`--output json\`, standard output contains one JSON document, or one line of JSON per result for \`export\`, \`undo\`, \`watch\` and \`--watch\`. Progress and errors go to standard error.
 
 | exit code | meaning |
 | --- | --- |
 | ${exitCodes.ok} | success |
-| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`import\`: [lines were rejected](import-export.md). For \`status\`: the regions have [forked](../runbooks/atoll-fork.md) |
+| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`import\`: [lines were rejected](import-export.md). For \`undo\`: [something was skipped or left](past.md#undo). For \`status\`: the regions have [forked](../runbooks/atoll-fork.md) |
 | ${exitCodes.usage} | wrong arguments |
 | ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond |
 | ${exitCodes.refused} | refused: a precondition does not hold |

@@ -82,11 +82,7 @@ export interface RegionClient {
   /** The entity as it was. `value` is `null` if it did not exist then. */
   readPast(entity: EntityRef, moment: Moment, options?: CallOptions): Promise<EntityRead>;
   /** Entities that were changed or deleted in a period, with their earlier values. */
-  listChanged(
-    type: string,
-    query: ChangedQuery,
-    options?: Pick<CallOptions, 'maxWaitMillis' | 'signal'>,
-  ): Promise<ChangedPage>;
+  listChanged(type: string, query: ChangedQuery, options?: CallOptions): Promise<ChangedPage>;
   /** Newest first. */
   history(entity: EntityRef, page: PageQuery, options?: Pick<CallOptions, 'signal'>): Promise<HistoryPage>;
   /** The declared entity types. */

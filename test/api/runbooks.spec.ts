@@ -72,6 +72,7 @@ describe('a command of the runbooks succeeds:', () => {
   it.each([...commands])('%s (%s)', async (command) => {
     const line = command
       .replace('CONFLICT', conflict)
+      .replace('TIME', new Date().toISOString())
       .replace(/https:\/\/(us|eu)\.example\.org/, (_url, region: 'us' | 'eu') => urls[region]);
     const [program, ...args] = line.split(/\s+/);
     const request = /^curl -s -H "authorization: Bearer \$ATOLL_TOKEN" (\S+)$/.exec(line);

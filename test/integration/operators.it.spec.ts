@@ -7,10 +7,12 @@ import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, inject, it, vi, type TestContext } from 'vitest';
 import { parse } from 'yaml';
-import type { FieldOperation } from '@atoll/api/types.js';
+import type { BatchChange, FieldOperation } from '@atoll/api/types.js';
+import { newMutationId } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
-import { tourDeclaration } from '@atoll/demo/programs.js';
+import { retryRead } from '@atoll/client/internal';
 import { readText, repositoryRoot } from '../conventions/repository.js';
+import { compiledModule } from '../paths.js';
 import { requiredProgram } from '../required-program.js';
 import { expectFiring, Prometheus } from './prometheus.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
@@ -18,9 +20,12 @@ import { until } from './until.js';
 
 const names = ['us', 'eu', 'ap'] as const;
 const adminToken = 'a-token-of-an-operator';
+const cleanupToken = 'a-token-of-a-faulty-script';
+const appToken = 'a-token-of-an-application';
 const metricsToken = 'a-token-of-a-prometheus-server';
 /** Prometheus needs two samples of a series for its rate, also on a busy machine. */
 const seriesMillisMax = 90_000;
+const convergenceMillisMax = 90_000;
 
 let regions: FaultHarness;
 let urls: Readonly<Record<string, string>>;
@@ -29,10 +34,12 @@ let clients: Readonly<Record<(typeof names)[number], RegionClient>>;
 beforeAll(async () => {
   regions = await openFaultHarness(inject('devStack'), {
     regions: names,
-    declaration: tourDeclaration,
+    declaration: compiledModule('integration/operators-declaration.js'),
     environment: {
       ATOLL_TOKENS: JSON.stringify([
         { token: adminToken, role: 'admin', name: 'operator' },
+        { token: cleanupToken, role: 'write', name: 'cleanup' },
+        { token: appToken, role: 'write', name: 'app' },
         { token: metricsToken, role: 'metrics', name: 'prometheus' },
       ]),
     },
@@ -253,29 +260,28 @@ describe.concurrent('a drill on deployed regions', () => {
   });
 });
 
+/** Without the launcher of the repository, which would get the kill in place of the program. */
+function atoll(region: string, ...args: string[]) {
+  const program = join(repositoryRoot, 'apps', 'cli', 'bin', 'atoll.js');
+  const child = spawn(process.execPath, [program, ...args, '--endpoint', `${region}=${urls[region]}`], {
+    env: { ATOLL_TOKEN: adminToken, NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE },
+  });
+  const printed = { out: '', err: '' };
+  child.stdout.setEncoding('utf8').on('data', (text: string) => (printed.out += text));
+  child.stderr.setEncoding('utf8').on('data', (text: string) => (printed.err += text));
+  const ended = once(child, 'close').then(([code]) => ({ code: code as number | null, ...printed }));
+  return { child, printed, ended };
+}
+
 describe('an import from psql', () => {
   const rows = 10_000;
   const badRows = [17, 5_000, 9_999];
-  const convergenceMillisMax = 90_000;
   /** The coupon of row 1 has a line break, so each later row is two lines below its number. */
   const query = `
     select case when n <> 17 then 'cart-' || n end as id,
       json_build_object('tea', case when n = 5000 then 0.5 else n end) as lines,
       case n when 1 then e'"a",\\nb' when 9999 then repeat('x', 65) end as coupon
     from generate_series(1, ${rows}) as n order by n`;
-
-  /** Without the launcher of the repository, which would get the kill in place of the program. */
-  function atoll(region: string, ...args: string[]) {
-    const program = join(repositoryRoot, 'apps', 'cli', 'bin', 'atoll.js');
-    const child = spawn(process.execPath, [program, ...args, '--endpoint', `${region}=${urls[region]}`], {
-      env: { ATOLL_TOKEN: adminToken, NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE },
-    });
-    const printed = { out: '', err: '' };
-    child.stdout.setEncoding('utf8').on('data', (text: string) => (printed.out += text));
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (printed.err += text));
-    const ended = once(child, 'close').then(([code]) => ({ code: code as number | null, ...printed }));
-    return { child, printed, ended };
-  }
 
   it('gives all regions each good row once, although it is killed twice', async (context) => {
     const psql = join(dirname(await requiredProgram(context, 'postgres')), 'psql');
@@ -315,5 +321,86 @@ describe('an import from psql', () => {
       expect(lines.sort()).toEqual(expected.map((entity) => JSON.stringify(entity)).sort());
     }
     expect(await unread.ended).toMatchObject({ code: 0, err: expect.not.stringContaining('9997') });
+  }, 300_000);
+});
+
+describe('an undo', () => {
+  const ids = Array.from({ length: 1_100 }, (_, index) => `card-${1_000 + index}`);
+  const changedLater = ids.filter((_, index) => index % 120 === 5);
+  const operationsOf = (text: string, votes: number): readonly FieldOperation[] => [
+    { field: 'title', op: 'set', value: text },
+    { field: 'tags', op: 'add', element: text },
+    { field: 'votes', op: 'increment', by: votes },
+    { field: 'body', op: 'splice', index: 0, delete: 0, insert: text },
+  ];
+
+  /** Resolves when all regions have the changes. */
+  async function writeCards(
+    region: string,
+    token: string,
+    cards: readonly string[],
+    changeOf: (id: string, index: number) => Pick<BatchChange, 'kind' | 'operations'>,
+  ): Promise<void> {
+    const client = createRegionClient({ region, url: urls[region] ?? '', token });
+    const open = cards.map((id, index) => ({
+      type: 'card',
+      id,
+      mutationId: newMutationId(region),
+      ...changeOf(id, index),
+    }));
+    while (open.length > 0) {
+      const changes = open.splice(0, 500);
+      const { outcomes } = await retryRead(() => client.batch(changes), convergenceMillisMax);
+      expect(outcomes.filter((outcome) => !outcome.ok && !outcome.error.retryable)).toEqual([]);
+      open.push(...changes.filter((_, index) => !outcomes[index]?.ok));
+    }
+    client.close();
+    await awaitConvergence(Object.values(clients), convergenceMillisMax);
+  }
+
+  async function valuesIn(region: RegionClient): Promise<Readonly<Record<string, unknown>>> {
+    const pages = [0, 500, 1_000].map((at) =>
+      retryRead(() => region.readMany('card', ids.slice(at, at + 500))),
+    );
+    const entities = (await Promise.all(pages)).flatMap((page) => page.entities);
+    return Object.fromEntries(entities.map(({ id, value }) => [id, value]));
+  }
+
+  it('gives 1 090 entities their earlier values and names 10, although it is killed once', async (context) => {
+    await writeCards('us', appToken, ids, (id, index) => ({ operations: operationsOf(id, index + 1) }));
+    const before = await valuesIn(clients.us);
+    expect(before['card-1001']).toEqual({
+      title: 'card-1001',
+      tags: ['card-1001'],
+      votes: 2,
+      body: 'card-1001',
+    });
+    const since = new Date(Date.now() + 2);
+    await until(async () => Date.now() > since.getTime());
+    await writeCards('eu', cleanupToken, ids, (_, index) =>
+      index < 1_000 ? { kind: 'delete' } : { operations: operationsOf('wrong', 7) },
+    );
+    await writeCards('ap', appToken, changedLater, () => ({ operations: operationsOf('later', 1) }));
+    const spoiled = await valuesIn(clients.us);
+
+    const args = ['undo', 'card', '--since', since.toISOString(), '--caller', 'cleanup', '--apply'];
+    const killed = atoll('us', ...args);
+    context.onTestFinished(() => void killed.child.kill('SIGKILL'));
+    await until(async () => {
+      const hasEnded = killed.child.exitCode !== null;
+      const { value } = await retryRead(() => clients.us.read({ type: 'card', id: 'card-1000' }));
+      expect(hasEnded && value === null, killed.printed.err).toBe(false);
+      return value !== null;
+    });
+    killed.child.kill('SIGKILL');
+    await killed.ended;
+    const { code, out, err } = await atoll('us', ...args).ended;
+
+    const skipped = [...out.matchAll(/^skipped +"(.*)": changed later, by app /gm)].map(([, id]) => id);
+    expect(skipped, err).toEqual(changedLater);
+    expect([code, out]).toEqual([1, expect.stringMatching(/^1100 entities: .* 0 deleted, .* 10 skipped$/m)]);
+    await awaitConvergence(Object.values(clients), convergenceMillisMax);
+    const expected = { ...before, ...Object.fromEntries(changedLater.map((id) => [id, spoiled[id]])) };
+    for (const region of Object.values(clients)) expect(await valuesIn(region)).toEqual(expected);
   }, 300_000);
 });

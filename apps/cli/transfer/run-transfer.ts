@@ -4,12 +4,13 @@ import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { connectRegion, type EndpointFlags } from '../commands/endpoints.js';
 import { exitCodes, usage, type ExitCode } from '../terminal/exit.js';
-import type { Output } from '../terminal/output.js';
+import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress } from '../terminal/progress.js';
-import { preview } from './difference.js';
+import { describeLeft, preview } from './difference.js';
 import { exportEntities } from './export-entities.js';
 import { importEntities, type ImportCounts } from './import-entities.js';
 import { readCsvLines, readJsonLines } from './input-lines.js';
+import { describeStamp, undoChanges, type UndoneEntity } from './undo-changes.js';
 import { ValueWriter } from './value-writer.js';
 
 export interface ImportFlags extends EndpointFlags {
@@ -19,6 +20,13 @@ export interface ImportFlags extends EndpointFlags {
   readonly rejected?: string;
   readonly alone?: boolean;
   readonly maxWait: number;
+}
+
+export interface UndoFlags extends Pick<ImportFlags, keyof EndpointFlags | 'alone' | 'maxWait'> {
+  readonly since: string;
+  readonly until?: string;
+  readonly caller?: string;
+  readonly apply?: boolean;
 }
 
 /** `atoll import`. Without a file, or with `-`, it reads standard input. */
@@ -84,6 +92,54 @@ export async function runExport(typeName: string, flags: EndpointFlags, output: 
     output.warn(progress());
   });
   return exitCodes.ok;
+}
+
+/** `atoll undo`. */
+export async function runUndo(
+  typeName: string,
+  id: string | undefined,
+  flags: UndoFlags,
+  output: Output,
+): Promise<ExitCode> {
+  const { since, until, caller, apply: applies = false, alone: isAlone = false } = flags;
+  const region = await connectRegion(flags);
+  const type = await requireType(region, typeName);
+  const writer = new ValueWriter({ region, type, isAlone, maxWaitMillis: flags.maxWait });
+  const selection = { since, until, caller, id };
+  const counts = { restored: 0, reverted: 0, deleted: 0, unchanged: 0, skipped: 0 };
+  let withLeft = 0;
+  const summary = (): string => {
+    const all = Object.values(counts).reduce((sum, count) => sum + count);
+    const results = Object.entries(counts).map(([result, count]) => `${count} ${result}`);
+    const left = withLeft === 0 ? '' : `; fields of ${withLeft} are left`;
+    return `${all} ${all === 1 ? 'entity' : 'entities'}: ${results.join(', ')}${left}`;
+  };
+  const progress = (): string =>
+    summary() + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
+  if (!applies) output.say('with --apply, the result would be:');
+  await withProgress(output, progress, async () => {
+    for await (const entities of undoChanges({ region, type, writer, selection, applies })) {
+      for (const entity of entities) {
+        counts[entity.result] += 1;
+        if (entity.left.length > 0) withLeft += 1;
+        else if (entity.result === 'unchanged') continue;
+        output.each(entity, () => showUndone(entity, output));
+      }
+      await output.flush();
+    }
+  }).catch((error: unknown) => {
+    if (applies) output.warn(`stopped after ${summary()}. It is safe to repeat the command`);
+    throw error;
+  });
+  output.say(summary());
+  if (!applies) output.say(dryRunNote);
+  return applies && counts.skipped + withLeft > 0 ? exitCodes.failedCheck : exitCodes.ok;
+}
+
+function showUndone({ id, result, first, reason, left }: UndoneEntity, output: Output): void {
+  const cause = reason ?? (first && `first changed ${describeStamp(first)}`);
+  output.say(`${result.padEnd(9)} ${JSON.stringify(id)}: ${cause}`);
+  for (const field of left) output.say(`  left ${describeLeft(field)}`);
 }
 
 async function requireType(region: RegionClient, name: string): Promise<EntityTypeDescription> {

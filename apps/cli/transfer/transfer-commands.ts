@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
-import type { ImportFlags } from './run-transfer.js';
+import type { ImportFlags, UndoFlags } from './run-transfer.js';
 import { addEndpointOptions, type EndpointFlags } from '../commands/endpoints.js';
-import { readCount, readNames, type Invocation } from '../commands/invocation.js';
+import { readCount, readNames, readTime, type Invocation } from '../commands/invocation.js';
 
 /** On demand, so that other commands do not load the merge policies and the parser of CSV. */
 const load = () => import('./run-transfer.js');
 
-/** `atoll import` and `export`: all entities of a type. */
+/** `atoll import`, `export` and `undo`: all entities of a type. */
 export function addTransferCommands(program: Command, invocation: Invocation): void {
   addEndpointOptions(program.command('import'))
     .description('create entities from lines of JSON or CSV, in a file or on standard input')
@@ -27,5 +27,19 @@ export function addTransferCommands(program: Command, invocation: Invocation): v
     .argument('<type>')
     .action((type: string, flags: EndpointFlags) =>
       invocation.run(async (output) => (await load()).runExport(type, flags, output)),
+    );
+
+  addEndpointOptions(program.command('undo'))
+    .description('give entities the values that they had before a mistake')
+    .argument('<type>')
+    .argument('[id]')
+    .requiredOption('--since <time>', 'undo changes from this time on, such as 2026-03-01T14:30Z', readTime)
+    .option('--until <time>', 'and up to this time; entities with later changes are skipped', readTime)
+    .option('--caller <name>', 'only changes of the access token with this name')
+    .option('--apply', 'make the changes; without it, they are only listed')
+    .option('--alone', 'do not wait for the writes of other regions; they may then be overwritten')
+    .option('--max-wait <millis>', 'how long to wait while there is no progress', readCount, 60_000)
+    .action((type: string, id: string | undefined, flags: UndoFlags) =>
+      invocation.run(async (output) => (await load()).runUndo(type, id, flags, output)),
     );
 }

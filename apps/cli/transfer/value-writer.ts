@@ -8,7 +8,7 @@ import type {
   Problem,
 } from '@atoll/api/types.js';
 import { newMutationId, RequestRefused } from '@atoll/client';
-import type { RegionClient } from '@atoll/client/admin';
+import type { CallOptions, RegionClient } from '@atoll/client/admin';
 import { backoffMillis, isAboutBody, retryRead } from '@atoll/client/internal';
 import { describeLeft, difference, type Difference, type LeftField } from './difference.js';
 
@@ -100,19 +100,30 @@ export class ValueWriter {
     return jobs.map(({ outcome }) => outcome as Outcome);
   }
 
-  /** Reads the entities. Each job then has changes or an outcome. */
-  private async plan(jobs: readonly Job[]): Promise<void> {
-    const { region, type, isAlone } = this.options;
-    const ids = jobs.map(({ target }) => target.id);
-    const { entities } = await this.repeat(() => {
-      const ageMillis = Math.min(Math.ceil(performance.now() - this.createdMillis), stalenessMillisMax);
-      const consistency = isAlone ? undefined : `bounded;max=${ageMillis}ms;else=refuse`;
-      return region.readMany(type.name, ids, { session: this.session, consistency });
-    }).catch((error: unknown) => {
+  /**
+   * Repeats a read until the region has the writes of all others, and those of this writer.
+   *
+   * @throws as `write`
+   */
+  async read<Result>(request: (options: CallOptions) => Promise<Result>): Promise<Result> {
+    try {
+      return await this.repeat(() => {
+        const ageMillis = Math.min(Math.ceil(performance.now() - this.createdMillis), stalenessMillisMax);
+        const consistency = this.options.isAlone ? undefined : `bounded;max=${ageMillis}ms;else=refuse`;
+        return request({ session: this.session, consistency });
+      });
+    } catch (error) {
       if (error instanceof RequestRefused && error.code === 'too_stale')
         error.message += '\nIf no other region has written these entities, add --alone';
       throw error;
-    });
+    }
+  }
+
+  /** Reads the entities. Each job then has changes or an outcome. */
+  private async plan(jobs: readonly Job[]): Promise<void> {
+    const { region, type } = this.options;
+    const ids = jobs.map(({ target }) => target.id);
+    const { entities } = await this.read((options) => region.readMany(type.name, ids, options));
     const reads = jobs.map((job, index) => ({ job, present: entities[index] as ListedEntity }));
     for (const some of slices(reads, concurrentObjectionsMax))
       await Promise.all(some.map(({ job, present }) => this.planChanges(job, present)));

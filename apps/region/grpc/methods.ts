@@ -5,6 +5,7 @@ export const levelMethods: ReadonlySet<string> = new Set([
   'GetEntity',
   'GetEntities',
   'GetPastEntity',
+  'ListChangedEntities',
   'QueryEntities',
 ]);
 /** Methods that write, and support acknowledgements. */

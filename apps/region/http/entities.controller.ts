@@ -101,11 +101,11 @@ export class EntitiesController {
   @Operation({
     name: 'ListChangedEntities',
     summary:
-      'List the entities of a type that were changed or deleted in a period, with their earlier values, from local data',
+      'List the entities of a type that were changed or deleted in a period, with their earlier values',
     role: 'read',
     response: responses.changedEntities,
-    headers: ['Atoll-Max-Wait'],
-    errors: ['unknown_type'],
+    headers: readHeaders,
+    errors: readErrors,
   })
   listChanged(
     @ValidHeaders() request: RequestContext,

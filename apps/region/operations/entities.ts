@@ -56,11 +56,14 @@ export function entityOperations(context: ApiContext) {
     },
 
     async listChanged(
-      { maxWaitMillis }: RequestContext,
+      request: RequestContext,
       type: string,
       { since, until, caller, ...page }: ChangedRequest,
     ): Promise<Result<ChangedEntitiesResponse>> {
       assertType(context, type);
+      const deadline = performance.now() + request.maxWaitMillis;
+      await service.awaitLevel(type, readOptions(request)).catch(throwTooStale);
+      const maxWaitMillis = Math.max(0, deadline - performance.now());
       const untilMillis = until === undefined ? Infinity : Date.parse(until);
       const period = { sinceMillis: Date.parse(since), untilMillis, caller };
       const query = { ...page, type, period, bytesMax: pageBytesMax };

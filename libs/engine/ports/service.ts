@@ -502,6 +502,8 @@ export interface RegionService {
    * @throws OperatingError not_caught_up, entity_quarantined
    */
   awaitSession(type: string, session: string, options: CallOptions): Promise<void>;
+  /** Waits as a `query` of the type does at this level. @throws OperatingError as `query` */
+  awaitLevel(type: string, options: ReadOptions): Promise<void>;
   /**
    * One page of an index, from one snapshot of the region's database.
    *

@@ -86,6 +86,13 @@ export class EntityQueries {
     return this.waitUntilApplied(type, this.parts.sessions.readPosition(token), deadlineMillis);
   }
 
+  /** See `RegionService.awaitLevel`. */
+  async awaitLevel(type: string, options: ReadOptions): Promise<void> {
+    const deadlineMillis = this.context.clock.monotonicMillis() + options.maxWaitMillis;
+    const session = this.parts.sessions.read(options.session);
+    await this.waitForLevel(type, { level: levelOf(options), session, deadlineMillis });
+  }
+
   /** Reads again if the data has become too old for a bounded query meanwhile. */
   private async readAtLevel(
     request: QueryRequest,
@@ -95,7 +102,7 @@ export class EntityQueries {
     const causal = level.kind === 'causal';
     try {
       for (;;) {
-        const since = await this.waitForLevel(request);
+        const since = await this.waitForLevel(query.index.type, request);
         const page = await this.readPage(query, deadlineMillis);
         const outcomes = await this.parts.reader.outcomesOf(query.index.type, page.rows, { since, causal });
         const stalenessMillis = this.oldestOf(since);
@@ -112,10 +119,13 @@ export class EntityQueries {
     }
   }
 
-  private async waitForLevel({ query, level, session, deadlineMillis }: QueryRequest): Promise<FreshSince> {
+  private async waitForLevel(
+    type: string,
+    { level, session, deadlineMillis }: Omit<QueryRequest, 'query'>,
+  ): Promise<FreshSince> {
     const { fresh, cursors } = this.parts;
     const waitFor = (required: SessionCursors): Promise<void> =>
-      this.waitUntilApplied(query.index.type, combineSessions(session, required), deadlineMillis);
+      this.waitUntilApplied(type, combineSessions(session, required), deadlineMillis);
     switch (level.kind) {
       case 'eventual':
         return this.freshSince('applied');

@@ -225,6 +225,10 @@ export class RegionProcess implements RegionService {
     return mapStorageErrors(() => this.components.reader.list(...query));
   }
 
+  awaitLevel(type: string, options: ReadOptions): Promise<void> {
+    return mapStorageErrors(() => this.components.entityQueries.awaitLevel(type, options));
+  }
+
   awaitSession(type: string, session: string, options: CallOptions): Promise<void> {
     return mapStorageErrors(() => this.components.entityQueries.awaitSession(type, session, options));
   }

@@ -1,0 +1,159 @@
+import { batchChangesMax, maxWaitMillisMax } from '@atoll/api/limits.js';
+import type {
+  ChangedInPeriod,
+  ChangedPage,
+  ChangedQuery,
+  ChangeStamp,
+  EntityTypeDescription,
+  JsonObject,
+} from '@atoll/api/types.js';
+import type { RegionClient } from '@atoll/client/admin';
+import { isObject } from '@atoll/core/encoding/json.js';
+import { undoNote } from '@atoll/core/entity/period-changes.js';
+import { difference, type LeftField, type WantedValue } from './difference.js';
+import type { Outcome, Target, ValueWriter } from './value-writer.js';
+
+export interface UndoOptions {
+  readonly region: RegionClient;
+  readonly type: EntityTypeDescription;
+  readonly writer: ValueWriter;
+  readonly selection: Pick<ChangedQuery, 'since' | 'until' | 'caller' | 'id'>;
+  /** False: only report what would happen. */
+  readonly applies: boolean;
+}
+
+/** What an undo does to one entity. */
+export interface UndoneEntity {
+  readonly id: string;
+  /** `restored`: it was deleted. `reverted`: it had other values. `deleted`: it did not exist before. */
+  readonly result: 'restored' | 'reverted' | 'deleted' | 'unchanged' | 'skipped';
+  /** The first change in the period; `null` if the history cannot be read. */
+  readonly first: ChangeStamp | null;
+  /** Why it is skipped. */
+  readonly reason?: string;
+  /** Fields that do not get their earlier value. */
+  readonly left: readonly LeftField[];
+}
+
+/**
+ * Gives the entities that were changed in a period the values that they had before (ADR 0032). Yields them in id order, one page
+ * at a time.
+ *
+ * @throws as `ValueWriter.write`
+ */
+export async function* undoChanges(options: UndoOptions): AsyncGenerator<readonly UndoneEntity[], void> {
+  let after: string | undefined;
+  do {
+    const { entities, next } = await listChanged(options, { after, limit: batchChangesMax });
+    const open = entities.filter((entity) => reasonToSkip(entity) === undefined);
+    const outcomes = options.applies
+      ? await options.writer.write(open.map((entity) => targetOf(entity, options)))
+      : open.map((entity) => expectedOutcome(entity, options.type));
+    const outcomeOf = new Map(open.map((entity, index) => [entity, outcomes[index]]));
+    yield entities.map((entity) =>
+      report(
+        entity,
+        outcomeOf.get(entity) ?? { kind: 'refused', reason: reasonToSkip(entity) ?? '' },
+        options.type,
+      ),
+    );
+    after = next ?? undefined;
+  } while (after !== undefined);
+}
+
+function listChanged(
+  { region, type, writer, selection }: UndoOptions,
+  page: Partial<ChangedQuery>,
+): Promise<ChangedPage> {
+  // The wait also limits the time for a long history.
+  return writer.read((call) =>
+    region.listChanged(type.name, { ...selection, ...page }, { ...call, maxWaitMillis: maxWaitMillisMax }),
+  );
+}
+
+function reasonToSkip({ error, later }: ChangedInPeriod): string | undefined {
+  return error ?? (later ? `changed later, ${describeStamp(later)}` : undefined);
+}
+
+export function describeStamp({ caller, time }: ChangeStamp): string {
+  return `by ${caller} at ${new Date(time.wallMillis).toISOString()}`;
+}
+
+function targetOf(listed: ChangedInPeriod, options: UndoOptions): Target {
+  const { id, version, first } = listed;
+  const { value, movesUnits } = wantedOf(listed, options.type);
+  return {
+    id,
+    value: listed.earlier && value,
+    movesUnits,
+    note: `${undoNote} of ${first?.dot}`,
+    async findObjection(present) {
+      if (present.version === version) return undefined;
+      // This is read after `present`, so it has every change that the write would replace.
+      const [now] = (await listChanged(options, { id })).entities;
+      if (now === undefined) return changedMeanwhile;
+      const isSame = now.first?.dot === first?.dot && wantedOf(now, options.type).movesUnits === movesUnits;
+      return reasonToSkip(now) ?? (isSame ? undefined : changedMeanwhile);
+    },
+  };
+}
+
+const changedMeanwhile = 'it was changed during the undo; repeat the command';
+
+/**
+ * The units of a bounded counter stand for things that were sold or delivered, and an undo cannot take that back. It writes them only
+ * where a delete has left the counter empty. Reservations have ended with the delete.
+ */
+function wantedOf(
+  { value: present, earlier, deleted }: ChangedInPeriod,
+  type: EntityTypeDescription,
+): WantedValue {
+  const value = earlier ?? {};
+  const units = boundedCountersOf(value, type).map(
+    ([field, { value: count = null }]) => [field, count] as const,
+  );
+  const has = (field: string, count: JsonObject[string]): boolean =>
+    present === null ||
+    difference(type, present, { value: { [field]: count }, movesUnits: false }).left.length === 0;
+  // An interrupted undo may have written some of them.
+  const movesUnits = deleted && units.every(([field, count]) => has(field, null) || has(field, count));
+  return { value: movesUnits ? { ...value, ...Object.fromEntries(units) } : value, movesUnits };
+}
+
+function boundedCountersOf(
+  value: JsonObject,
+  { fields }: EntityTypeDescription,
+): readonly (readonly [string, JsonObject])[] {
+  return Object.entries(fields).flatMap(([field, { policy }]) => {
+    const counter = value[field];
+    return isObject(policy) && policy.name === 'bounded-counter' && isObject(counter)
+      ? [[field, counter] as const]
+      : [];
+  });
+}
+
+function expectedOutcome(entity: ChangedInPeriod, type: EntityTypeDescription): Outcome {
+  const { value: present, earlier } = entity;
+  if (earlier === null) return { kind: present === null ? 'unchanged' : 'deleted', left: [] };
+  const { changes, left } = difference(type, present, wantedOf(entity, type));
+  return { kind: changes.length === 0 ? 'unchanged' : present === null ? 'created' : 'changed', left };
+}
+
+const results = {
+  created: 'restored',
+  changed: 'reverted',
+  deleted: 'deleted',
+  unchanged: 'unchanged',
+} as const;
+
+function report(entity: ChangedInPeriod, outcome: Outcome, type: EntityTypeDescription): UndoneEntity {
+  const { id, first, earlier } = entity;
+  if (outcome.kind === 'refused') return { id, result: 'skipped', first, reason: outcome.reason, left: [] };
+  const counters = wantedOf(entity, type).movesUnits ? boundedCountersOf(earlier ?? {}, type) : [];
+  const reservations = counters.flatMap(([field, { reserved = 0 }]) =>
+    reserved === 0
+      ? []
+      : { field, reason: `${JSON.stringify(reserved)} units were reserved, and are not restored` },
+  );
+  return { id, result: results[outcome.kind], first, left: [...outcome.left, ...reservations] };
+}

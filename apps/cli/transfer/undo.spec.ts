@@ -1,0 +1,306 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
+import { newMutationId } from '@atoll/client';
+import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
+import { OperatingError } from '@atoll/core/errors.js';
+import * as schema from '@atoll/schema';
+import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
+import { buildProgram } from '../program.js';
+import type { UndoneEntity } from './undo-changes.js';
+import { ValueWriter } from './value-writer.js';
+
+const { addWinsSet, boundedCounter, counter, entity, lastWriterWins } = schema;
+const fields = { title: lastWriterWins(), tags: addWinsSet(), votes: counter(), body: schema.text() };
+const clicks = schema.custom({
+  name: 'clicks',
+  version: 1,
+  initial: 0,
+  operations: ['click'],
+  samples: [{ op: 'click' }],
+  decide: () => ({ change: 1 }),
+  apply: (count: number) => count + 1,
+});
+const types = schema.defineAtoll({
+  entities: {
+    card: entity({ fields }),
+    page: entity({ fields, onDelete: 'delete-wins' }),
+    account: entity({
+      fields: { title: lastWriterWins(), tags: addWinsSet(), votes: counter() },
+      consistency: 'strong',
+    }),
+    stock: entity({
+      fields: {
+        title: lastWriterWins(),
+        units: boundedCounter({ min: 0 }),
+        best: schema.maxRegister(),
+        clicks,
+      },
+    }),
+  },
+});
+const callers = ['app', 'script', 'operator'] as const;
+type Caller = (typeof callers)[number];
+type Region = 'us' | 'eu';
+const tokenOf = (caller: Caller): string => `the-access-token-of-${caller}`;
+const waitMillis = apiServerStartMillisMax;
+
+let servers: MemoryApiServers;
+const clients = new Map<string, RegionClient>();
+const client = (caller: Caller, region: Region = 'us'): RegionClient => clients.get(`${caller} ${region}`)!;
+beforeAll(async () => {
+  const tokens = callers.map((name) => ({ name, role: 'write', token: tokenOf(name) }) as const);
+  servers = await MemoryApiServers.started(tokens, { us: types, eu: types });
+  for (const region of ['us', 'eu']) {
+    const { base: url } = await servers.listen(region);
+    for (const { name, token } of tokens)
+      clients.set(`${name} ${region}`, createRegionClient({ region, url, token }));
+  }
+}, waitMillis);
+afterEach(() => {
+  servers.heal();
+  vi.restoreAllMocks();
+});
+afterAll(async () => {
+  for (const one of clients.values()) one.close();
+  await servers?.stop();
+}, waitMillis);
+
+async function atoll(line: string) {
+  let code: number | undefined;
+  const printed = { out: '', err: '' };
+  const program = buildProgram({
+    streams: { out: (text) => (printed.out += text), err: (text) => (printed.err += text) },
+    signalExitCode: () => undefined,
+    onExit: (exitCode) => (code = exitCode),
+  });
+  const target = ['--endpoint', `us=${client('operator').url}`, '--token', tokenOf('operator')];
+  await program.parseAsync([...line.split(' '), ...target], { from: 'user' });
+  return { code, ...printed };
+}
+
+/** The entities that `atoll undo` lists, by id. */
+async function undo(line: string): Promise<Record<string, UndoneEntity>> {
+  const { code, out, err } = await atoll(`undo ${line} --output json`);
+  expect([0, 1], err).toContain(code);
+  const listed = out.split('\n').flatMap((text) => (text === '' ? [] : (JSON.parse(text) as UndoneEntity)));
+  return Object.fromEntries(listed.map((one) => [one.id, one]));
+}
+
+const resultsOf = async (line: string) =>
+  Object.fromEntries(Object.values(await undo(line)).map(({ id, result }) => [id, result]));
+
+/** @param path `type/id` */
+function write(
+  by: RegionClient,
+  path: string,
+  change: readonly FieldOperation[] | 'delete',
+  mutationId = newMutationId(by.region),
+) {
+  const [type = '', id = ''] = path.split('/');
+  return retryRead(
+    () =>
+      change === 'delete'
+        ? by.remove({ type, id }, { mutationId })
+        : by.change({ type, id }, { operations: change }, { mutationId }),
+    waitMillis,
+  );
+}
+
+const converged = () => awaitConvergence([client('app'), client('app', 'eu')], waitMillis);
+
+/** The value in eu, which receives the changes of the undo from us. */
+async function valueOf(path: string): Promise<JsonObject | null> {
+  const [type = '', id = ''] = path.split('/');
+  await converged();
+  return (await client('app', 'eu').read({ type, id })).value;
+}
+
+/** A time after all writes so far, and before all later ones. */
+async function now(): Promise<string> {
+  const millis = Date.now() + 2;
+  await vi.waitUntil(() => Date.now() > millis, { interval: 1, timeout: waitMillis });
+  return new Date(millis).toISOString();
+}
+
+const title = (value: string): FieldOperation => ({ field: 'title', op: 'set', value });
+const tag = (element: string): FieldOperation => ({ field: 'tags', op: 'add', element });
+const vote: FieldOperation = { field: 'votes', op: 'increment', by: 1 };
+const units = (op: string, by: number): FieldOperation => ({ field: 'units', op, by });
+const best = (value: number): FieldOperation => ({ field: 'best', op: 'raise', value });
+const click: FieldOperation = { field: 'clicks', op: 'click' };
+
+describe('atoll undo', () => {
+  it.each(['card', 'page', 'account'])(
+    'restores, reverts and deletes a %s, and only with --apply',
+    async (type) => {
+      const typing = (insert: string) =>
+        type === 'account' ? [] : [{ field: 'body', op: 'splice', index: 0, delete: 0, insert }];
+      for (const id of ['gone', 'spoiled', 'untouched'])
+        await write(client('app'), `${type}/${id}`, [title(id), tag('a'), vote, ...typing('text')]);
+      const values = () =>
+        Promise.all(['gone', 'spoiled', 'untouched', 'new'].map((id) => valueOf(`${type}/${id}`)));
+      const before = await values();
+      const since = await now();
+      const script = client('script', 'eu');
+      await write(script, `${type}/gone`, [vote]);
+      await write(script, `${type}/gone`, 'delete');
+      await write(script, `${type}/spoiled`, [title('x'), tag('x'), vote, ...typing('x')]);
+      await write(script, `${type}/new`, [title('x')]);
+      const spoiled = await values();
+
+      const results = { gone: 'restored', new: 'deleted', spoiled: 'reverted' };
+      expect(await resultsOf(`${type} --since ${since}`)).toEqual(results);
+      expect(await values()).toEqual(spoiled);
+      expect(await resultsOf(`${type} --since ${since} --apply`)).toEqual(results);
+      expect(await values()).toEqual(before);
+      expect(await atoll(`undo ${type} --since ${since} --caller script --apply`)).toMatchObject({
+        code: 0,
+        out: '3 entities: 0 restored, 0 reverted, 0 deleted, 3 unchanged, 0 skipped\n',
+      });
+      expect(await values()).toEqual(before);
+    },
+  );
+
+  it('skips what another caller changed later, and what was changed after --until', async () => {
+    const ids = ['other', 'same', 'no-effect', 'earlier', 'only-other'];
+    for (const id of ids) await write(client('app'), `card/${id}`, [title('right')]);
+    const since = await now();
+    for (const id of ['earlier', 'only-other']) await write(client('app'), `card/${id}`, [vote]);
+    for (const id of ids.slice(0, 4)) await write(client('script'), `card/${id}`, [title('wrong')]);
+    await write(client('app'), 'card/other', [vote]);
+    await write(client('app'), 'card/no-effect', [title('wrong')]);
+    const until = await now();
+    await write(client('script'), 'card/same', [vote]);
+
+    expect(await resultsOf(`card other --since ${since}`)).toEqual({ other: 'skipped' });
+    const { code, out } = await atoll(`undo card --since ${since} --until ${until} --caller script --apply`);
+    expect(code).toBe(1);
+    expect(out.replaceAll(/ at \S+Z/g, '').split('\n')).toEqual([
+      'reverted  "earlier": first changed by script',
+      'reverted  "no-effect": first changed by script',
+      'skipped   "other": changed later, by app',
+      'skipped   "same": changed later, by script',
+      '4 entities: 0 restored, 2 reverted, 0 deleted, 0 unchanged, 2 skipped',
+      '',
+    ]);
+    expect(await valueOf('card/earlier')).toMatchObject({ title: 'right', votes: 1 });
+    for (const id of ['other', 'same'])
+      expect(await valueOf(`card/${id}`)).toMatchObject({ title: 'wrong', votes: 1 });
+  });
+
+  it('skips an entity that another caller changes during the undo', async () => {
+    const since = await now();
+    await write(client('script'), 'card/raced', [title('wrong')]);
+    vi.spyOn(ValueWriter.prototype, 'write').mockImplementationOnce(async function (
+      this: ValueWriter,
+      targets,
+    ) {
+      await write(client('app'), 'card/raced', [vote]);
+      return this.write(targets);
+    });
+    expect(await resultsOf(`card --since ${since} --apply`)).toEqual({ raced: 'skipped' });
+    expect(await valueOf('card/raced')).toMatchObject({ votes: 1 });
+  });
+
+  it('waits for a region that is cut off, keeps its earlier change, and counts a retried command once', async () => {
+    const since = await now();
+    servers.cut();
+    const [legitimate, mistaken] = [newMutationId('eu'), newMutationId('us')];
+    await write(client('app', 'eu'), 'card/cut', [tag('kept')]);
+    await write(client('app', 'eu'), 'card/cut', [vote], legitimate);
+    await now();
+    await write(client('script'), 'card/cut', [title('wrong'), vote], mistaken);
+    await write(client('app'), 'card/cut', [vote], legitimate);
+    const until = await now();
+    await write(client('script', 'eu'), 'card/cut', [title('wrong'), vote], mistaken);
+
+    const line = `card --since ${since} --until ${until} --caller script --apply`;
+    const refused = await atoll(`undo ${line} --max-wait 200`);
+    expect(refused).toMatchObject({ code: 5, out: '', err: expect.stringContaining('--alone') });
+    servers.heal();
+    expect(await resultsOf(line)).toEqual({ cut: 'reverted' });
+    expect(await valueOf('card/cut')).toMatchObject({ title: null, tags: ['kept'], votes: 1 });
+  });
+
+  it('continues an entity that an interrupted run has restored in part, and can itself be undone', async () => {
+    const tags = (from: number) => Array.from({ length: 600 }, (_, index) => tag(`${from + index}`));
+    for (const from of [0, 600]) await write(client('app'), 'card/large', tags(from));
+    const before = await valueOf('card/large');
+    const since = await now();
+    await write(client('script'), 'card/large', 'delete');
+    const undone = await now();
+    const { api } = servers.at('us');
+    const batch = api.batch.bind(api);
+    let isStopped = false;
+    vi.spyOn(api, 'batch').mockImplementation(async (...request) => {
+      if (isStopped) throw new OperatingError('permission_denied', 'The token was removed.');
+      const result = await batch(...request);
+      isStopped = result.body.outcomes.some(({ ok }) => ok);
+      return result;
+    });
+    const line = `card --since ${since} --caller script --apply`;
+    expect((await atoll(`undo ${line}`)).code).toBe(4);
+    vi.restoreAllMocks();
+    expect((await valueOf('card/large'))?.tags).toHaveLength(1_000);
+
+    expect(await resultsOf(line)).toEqual({ large: 'reverted' });
+    expect(await valueOf('card/large')).toEqual(before);
+    expect(await resultsOf(`card --since ${undone} --apply`)).toEqual({ large: 'deleted' });
+  });
+
+  it('leaves bounded counters, custom policies and one-way fields, unless a delete has emptied them', async () => {
+    const ids = ['changed', 'deleted', 'filled-again', 'sold-out'];
+    for (const id of ids)
+      await write(client('app'), `stock/${id}`, [title('right'), units('increment', 10), best(5), click]);
+    await write(client('app'), 'stock/deleted', [{ ...units('reserve', 2), forMillis: 600_000 }]);
+    const since = await now();
+    const script = client('script');
+    await write(script, 'stock/changed', [title('wrong'), units('spend', 3), best(9), click]);
+    await write(script, 'stock/sold-out', [units('spend', 10)]);
+    await write(script, 'stock/filled-again', 'delete');
+    await write(script, 'stock/filled-again', [units('increment', 1)]);
+    servers.cut();
+    await write(script, 'stock/deleted', 'delete');
+    // A bounded counter can be written again when every region has the delete.
+    const early = await atoll(`undo stock deleted --since ${since} --apply --alone --max-wait 200`);
+    expect(early).toMatchObject({
+      code: 5,
+      err: expect.stringContaining('not every region has confirmed the delete'),
+    });
+    servers.heal();
+
+    const listed = Object.values(await undo(`stock --since ${since} --apply`));
+    expect(listed.map(({ id, result, left }) => [id, result, left.map(({ field }) => field).sort()])).toEqual(
+      [
+        ['changed', 'reverted', ['best', 'clicks', 'units']],
+        ['deleted', 'restored', ['clicks', 'units']],
+        ['filled-again', 'reverted', ['clicks', 'units']],
+        ['sold-out', 'unchanged', ['units']],
+      ],
+    );
+    expect(await Promise.all(ids.map((id) => valueOf(`stock/${id}`)))).toMatchObject([
+      { title: 'right', units: { value: 7 }, best: 9, clicks: 2 },
+      { title: 'right', units: { value: 8 }, best: 5, clicks: 0 },
+      { title: 'right', units: { value: 1 }, best: 5, clicks: 0 },
+      { units: { value: 0 } },
+    ]);
+  });
+
+  it('refuses times without a zone, and a period that ends before it begins', async () => {
+    for (const time of ['15m', '2026-03-01', '2026-03-01T14:30', '2026-02-30T14:30Z', '2026-03-01T25:00Z'])
+      await expect(atoll(`undo card --since ${time}`)).rejects.toThrow('a time with a zone');
+    expect((await atoll('undo card --since 2026-03-01T14:30Z --until 2026-03-01T15:00+01:00')).code).toBe(2);
+  });
+});
+
+it('atoll get reads an entity as it was', async () => {
+  await write(client('app'), 'card/read', [title('first')]);
+  const at = await now();
+  const { dot } = await write(client('app'), 'card/read', 'delete');
+  for (const moment of [`--at ${at}`, `--before ${dot}`])
+    expect(await atoll(`get card read ${moment}`)).toMatchObject({
+      code: 0,
+      out: expect.stringContaining('"first"'),
+    });
+});
