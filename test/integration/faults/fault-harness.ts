@@ -29,8 +29,8 @@ type Environment = Readonly<Record<string, string>>;
 
 /** What a region process reads when it starts. */
 interface RegionSettings {
-  /** Path of the compiled declaration. Default: `test/integration/faults/declaration.ts`. */
-  readonly declaration?: string;
+  /** Path of the compiled declaration, or one for each process. Default: `test/integration/faults/declaration.ts`. */
+  readonly declaration?: string | readonly string[];
   /** The regions that replicate with each other. Default: all regions of the harness. */
   readonly members?: readonly string[];
   /** Further environment variables. */
@@ -182,9 +182,12 @@ function createHarness(stack: DevStack, byName: ReadonlyMap<string, Region>): Fa
     await Promise.all(regionOf(region).services.map(work));
   }
 
-  function settingsOf({ region, ports }: Service): RegionProcessSettings {
-    const { database, settings } = regionOf(region);
-    const { declaration = declarationDefault, members = regions } = settings;
+  function settingsOf(service: Service): RegionProcessSettings {
+    const { region, ports } = service;
+    const { database, settings, services: ofRegion } = regionOf(region);
+    const { declaration: given, members = regions } = settings;
+    const declaration =
+      (typeof given === 'object' ? given[ofRegion.indexOf(service)] : given) ?? declarationDefault;
     const environment = { ATOLL_POSTGRES_URL: database.url, ...settings.environment };
     return { stack, region, keys, ports, members, declaration, environment };
   }
