@@ -20,7 +20,7 @@ export function ownTypes(types: readonly EntityTypeDescription[]): readonly Enti
 export function ownEntity({ name: type, fields, consistency }: EntityTypeDescription): Situation {
   const isStrong = consistency === 'strong';
   const usable = Object.entries(fields)
-    .map(([field, { policy }]) => ({ field, forms: formsOf(policy) }))
+    .map(([field, { policy }]) => ({ field, forms: playableForms(policy) }))
     .filter(({ forms }) => forms.length > 0)
     .slice(0, fieldsMax);
   const actionOf = (field: string, form: OperationForm, region: number, value: Json): Action => {
@@ -46,7 +46,8 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
     question: 'Any declared type',
     types: [type],
     clients: ['Client 1', 'Client 2', 'Client 3'],
-    first: firstActions(0),
+    // The first change of a bounded counter with a maximum waits until all regions know who has its units.
+    first: firstActions(0).map((action) => ({ ...action, maxWaitMillis: electionMillisMax })),
     cuts: 'all',
     steps: [1, 2].map((region) => ({ region, actions: firstActions(region) })),
     ...(isStrong && { needsRealSpeed: true }),
@@ -78,6 +79,14 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
       }
     },
   };
+}
+
+/** The operations of a field. The first one works on a new entity, whose bounded counter is usually at its minimum. */
+function playableForms(policy: Json): readonly OperationForm[] {
+  const forms = formsOf(policy);
+  if (!isObject(policy) || policy['name'] !== 'bounded-counter') return forms;
+  const startsAtMaximum = typeof policy['max'] === 'number' && policy['max'] <= 0;
+  return startsAtMaximum ? forms : forms.toReversed();
 }
 
 /** What a region enters into a form. */

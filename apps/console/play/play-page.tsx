@@ -24,7 +24,7 @@ interface PlayPageProps {
 
 /** Real regions that are cut off from each other, go on alone, and agree afterwards. */
 export function PlayPage({ types, regions, path }: PlayPageProps) {
-  const situations = situationsFor(types.map(({ name }) => name));
+  const situations = situationsFor(types);
   const own = ownTypes(types);
   const ownType = own.find(({ name }) => path === ownPath + name);
   const named = (name: string) => situations.find((one) => one.path === name);

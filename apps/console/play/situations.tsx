@@ -1,4 +1,4 @@
-import type { Json } from '@atoll/api/types.js';
+import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { isObject, missing } from '../entities/describe-change.js';
 import {
   electionMillisMax,
@@ -527,7 +527,11 @@ const situations = [travel, cart, lastItem, viewing, meeting, payment, threeRule
 /** What a newcomer sees first. */
 export const firstSituation = cart.path;
 
-/** Those whose entity types a stack has. */
-export function situationsFor(types: readonly string[]): readonly Situation[] {
-  return situations.filter((situation) => situation.types.every((type) => types.includes(type)));
+/** Those whose types and fields a stack declares. A type of a user can have the same name, and other fields. */
+export function situationsFor(types: readonly EntityTypeDescription[]): readonly Situation[] {
+  const isDeclared = ({ type, operations }: Action): boolean =>
+    types.some(({ name, fields }) => name === type && operations.every(({ field }) => field in fields));
+  return situations.filter(({ first, steps }) =>
+    [...first, ...steps.flatMap(({ actions }) => actions)].every(isDeclared),
+  );
 }
