@@ -122,7 +122,15 @@ function Page({ types, role, isDevelopment, regions, processes, pid, counts, pag
     );
   if (page === 'regions' && role !== 'observe' && role !== 'admin') return <NeedsRole name={role} />;
   if (page === 'regions')
-    return <RegionsPage regions={regions} processes={processes} pid={pid} canOperate={role === 'admin'} />;
+    return (
+      <RegionsPage
+        types={types}
+        regions={regions}
+        processes={processes}
+        pid={pid}
+        canOperate={role === 'admin'}
+      />
+    );
   if (page === 'entities')
     return <EntitiesPage types={types} regions={regions} id={id} canWrite={canWrite} type={part} />;
   return <PlayPage key={JSON.stringify(types)} types={types} regions={regions} path={part} />;

@@ -1,4 +1,5 @@
 import { useEffect, useMemo } from 'preact/hooks';
+import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { isSilent, type HealthProblem, type LinkInfo, type RecentLag } from '@atoll/client/admin';
 import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
 import { formatAge, formatCount, formatList } from '../format.js';
@@ -9,6 +10,7 @@ import { Runbook } from './runbook.js';
 import { RegionsView } from './regions-view.js';
 
 interface RegionsPageProps {
+  readonly types: readonly EntityTypeDescription[];
   readonly regions: readonly string[];
   readonly processes: readonly ProcessAddresses[];
   /** The process that runs them. */
@@ -18,7 +20,7 @@ interface RegionsPageProps {
 }
 
 /** Whether replication is healthy, and if not, which region or link is the cause. */
-export function RegionsPage({ regions, processes, pid, canOperate }: RegionsPageProps) {
+export function RegionsPage({ types, regions, processes, pid, canOperate }: RegionsPageProps) {
   const view = useMemo(() => new RegionsView(regions), []);
   useEffect(() => () => view.close(), []);
   const isLate = useIsLate();
@@ -29,6 +31,9 @@ export function RegionsPage({ regions, processes, pid, canOperate }: RegionsPage
   const isNew = (problem: HealthProblem): boolean =>
     problems.find(({ runbook }) => runbook === problem.runbook) === problem;
   const { headline, lead } = summarise(view);
+  const hasStrong =
+    types.some(({ consistency }) => consistency === 'strong') ||
+    [...view.answers.value.values()].some(({ shards }) => shards?.hasElected);
   return (
     <main class="wide">
       <header class="title">
@@ -54,8 +59,8 @@ export function RegionsPage({ regions, processes, pid, canOperate }: RegionsPage
       <p class="note">99 % of the newest changes took at most this long. The line shows 15 minutes</p>
       <Links view={view} />
       <h2>Regions</h2>
-      {canOperate && regions.length > 1 && <MoveLeaders regions={regions} />}
-      <Regions view={view} />
+      {hasStrong && canOperate && regions.length > 1 && <MoveLeaders regions={regions} />}
+      <Regions view={view} hasStrong={hasStrong} />
       {processes.length > 0 && (
         <>
           <h2>Addresses</h2>
@@ -149,9 +154,9 @@ function LinkCell({ link, lag, place }: LinkCellProps) {
       : `${formatCount(behindHere)} ${behindHere === 1 ? 'event' : 'events'} on the way`;
   if (!isSilent(link)) {
     return (
-      <td class={behindHere > 0 ? 'late' : ''}>
+      <td class={isSlow(lag) ? 'late' : ''}>
         {lag !== undefined && <Delays lag={lag} place={place} />}
-        {waiting}
+        <span class={behindHere > 0 ? 'late' : ''}>{waiting}</span>
       </td>
     );
   }
@@ -160,18 +165,28 @@ function LinkCell({ link, lag, place }: LinkCellProps) {
 
 /** Delays up to this are drawn as low, so that the noise of a fast link looks quiet. */
 const quietMillis = 500;
+/** A link between continents stays below this, also under load. */
+const slowMillis = 1_000;
+
+const newestOf = (lag: RecentLag | undefined): number | undefined =>
+  lag?.history.findLast((one) => one !== null);
+const isSlow = (lag: RecentLag | undefined): boolean => (newestOf(lag) ?? 0) > slowMillis;
 
 /** How long 99 % of the newest changes took, and a line for the last 15 minutes. */
-function Delays({ lag: { history }, place }: Pick<LinkCellProps, 'place'> & { readonly lag: RecentLag }) {
-  const newest = history.findLast((one) => one !== null);
-  if (newest === undefined || newest === null) return null;
+function Delays({ lag, place }: Pick<LinkCellProps, 'place'> & { readonly lag: RecentLag }) {
+  const { history } = lag;
+  const newest = newestOf(lag);
+  if (newest === undefined) return null;
   const highest = Math.max(quietMillis, ...history.map((one) => one ?? 0));
   const points = history.flatMap((one, index) =>
     one === null ? [] : [`${index},${(19 - (one / highest) * 18).toFixed(1)}`],
   );
   return (
     <span class="delays">
-      <b>{formatAge(newest)}</b>
+      <b>
+        {formatAge(newest)}
+        {isSlow(lag) && ', slow'}
+      </b>
       {points.length > 1 && (
         <svg
           class={`region-${place}`}
@@ -186,9 +201,12 @@ function Delays({ lag: { history }, place }: Pick<LinkCellProps, 'place'> & { re
   );
 }
 
-const columns = ['State', 'Leads strong shards', 'Processes', 'Clock', 'Events that wait', 'In quarantine'];
+const strongColumn = 'Leads strong shards';
+const allColumns = ['State', strongColumn, 'Processes', 'Clock', 'Events that wait', 'In quarantine'];
 
-function Regions({ view }: { readonly view: RegionsView }) {
+function Regions({ view, hasStrong }: { readonly view: RegionsView; readonly hasStrong: boolean }) {
+  const isShown = (_: unknown, column: number): boolean => hasStrong || allColumns[column] !== strongColumn;
+  const columns = allColumns.filter(isShown);
   return (
     <Scrolling name="State of the regions">
       <table class="stacked">
@@ -206,16 +224,18 @@ function Regions({ view }: { readonly view: RegionsView }) {
               <th scope="row" class={`region region-${index}`}>
                 {region}
               </th>
-              {cellsOf(view, region).map(([text, isBad], column, { length }) => (
-                <td
-                  key={columns[column]}
-                  data-label={columns[column]}
-                  class={isBad ? 'bad' : ''}
-                  colSpan={length === 1 ? columns.length : 1}
-                >
-                  {text}
-                </td>
-              ))}
+              {cellsOf(view, region)
+                .filter(isShown)
+                .map(([text, isBad], column, { length }) => (
+                  <td
+                    key={columns[column]}
+                    data-label={columns[column]}
+                    class={isBad ? 'bad' : ''}
+                    colSpan={length === 1 ? columns.length : 1}
+                  >
+                    {text}
+                  </td>
+                ))}
             </tr>
           ))}
         </tbody>
@@ -226,7 +246,7 @@ function Regions({ view }: { readonly view: RegionsView }) {
 
 type Cell = readonly [text: string, isBad: boolean];
 
-/** A cell for each of `columns`, or only the state if nothing else is known. */
+/** A cell for each of `allColumns`, or only the state if nothing else is known. */
 function cellsOf({ answers, failures, removed, atMillis }: RegionsView, region: string): readonly Cell[] {
   if (removed.value.includes(region)) return [['removed', false]];
   const failure = failures.value.get(region);

@@ -28,6 +28,8 @@ export interface RegionStatus {
 interface ShardCounts {
   /** Strong shards that the region leads. */
   readonly led: number;
+  /** Whether a shard has had an election. A type can become strong before its declaration says so. */
+  readonly hasElected: boolean;
   /** Processes that own a shard. */
   readonly owners: number;
 }
@@ -50,6 +52,7 @@ async function countShards(region: string): Promise<ShardCounts | undefined> {
     const owned = shards.filter(({ leaseRemainingMillis }) => leaseRemainingMillis > 0);
     return {
       led: members.shards.filter(({ leader }) => leader === region).length,
+      hasElected: members.shards.some(({ promised }) => promised !== ''),
       owners: new Set(owned.map(({ owner }) => owner)).size,
     };
   } catch (error) {
