@@ -16,6 +16,10 @@ export function segmentsOf(encoded: string): readonly string[] {
   });
 }
 
+/** The address of an entity; without an id, of the list of its type. */
+export const pathTo = (type: string, id = ''): string =>
+  `/entities/${encodeURIComponent(type)}${id === '' ? '' : `/${encodeURIComponent(id)}`}`;
+
 /** Shows another page, with an address of its own. */
 export function go(to: string): void {
   history.pushState(null, '', to);

@@ -359,7 +359,7 @@ describe('Entities', () => {
     await page.keyboard.press('Enter');
     await page.getByText('No region has it.').waitFor();
     await expect
-      .poll(async () => (await page.locator('td a').allInnerTexts()).slice(0, 3))
+      .poll(async () => (await page.locator('tbody th a').allInnerTexts()).slice(0, 3))
       .toEqual(['ada-1', 'ada-2', 'ben']);
     expect(await violations(page)).toEqual([]);
     await page.getByRole('link', { name: 'ada-2' }).click();

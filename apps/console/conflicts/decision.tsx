@@ -3,11 +3,10 @@ import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
 import { callerName } from '../entities/conflict-table.js';
 import { formatFields, isObject } from '../entities/describe-change.js';
-import { pathTo } from '../entities/entity-list.js';
 import { formatList, shorten } from '../format.js';
 import { useKeys } from '../keys.js';
 import { LongText } from '../long-text.js';
-import { Link } from '../navigation.js';
+import { Link, pathTo } from '../navigation.js';
 import { DecisionView, onlySet, type Choice } from './decision-view.js';
 import { isDelete, type Subject } from './subjects.js';
 

@@ -1,9 +1,9 @@
 import { useRef } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { useKeys } from '../keys.js';
-import { go } from '../navigation.js';
+import { go, pathTo } from '../navigation.js';
 import { EntityDetails } from './entity-details.js';
-import { EntityList, pathTo } from './entity-list.js';
+import { EntityList } from './list/entity-list.js';
 
 interface EntitiesPageProps {
   readonly types: readonly EntityTypeDescription[];
@@ -58,7 +58,7 @@ export function EntitiesPage({ types, regions, type, id, canWrite }: EntitiesPag
       ) : id === '' ? (
         <>
           <h1>{name}</h1>
-          <EntityList key={name} type={name} regions={regions} />
+          <EntityList key={name} description={description} regions={regions} />
         </>
       ) : (
         <EntityDetails

@@ -5,12 +5,13 @@ import { commandToShow } from './command-to-show.js';
 import { callerName, ConflictTable } from './conflict-table.js';
 import { describeChange, formatValue, isObject, policyWords } from './describe-change.js';
 import { EntityView } from './entity-view.js';
+import { findDeletion, type Deletion } from './find-deletion.js';
 import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js';
-import { formatList } from '../format.js';
+import { formatList, shorten } from '../format.js';
 import { LongText } from '../long-text.js';
 import { Scrolling } from '../scrolling.js';
 import { useIsLate } from '../use-is-late.js';
-import { EntityList } from './entity-list.js';
+import { EntityList } from './list/entity-list.js';
 
 interface EntityDetailsProps {
   readonly description: EntityTypeDescription;
@@ -51,18 +52,30 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
             : `No answer from ${formatList(silent)}. No other region has it.`}{' '}
           These ids follow:
         </p>
-        <EntityList type={type} regions={regions} from={id} />
+        <EntityList description={description} regions={regions} from={id} />
       </>
     );
   }
+  const present = [...answers.value].filter(([region]) => !failures.value.has(region));
+  const deletion = findDeletion(present);
+  const isAbsent = present.length > 0 && present.every(([, { entity }]) => entity.value === null);
   return (
     <>
       <header class="title">
         <div>
           <h1>{name}</h1>
-          <p class="lead" role="status">
-            {describeDifference(view, description)}
-          </p>
+          <div role="status">
+            {deletion !== undefined ? (
+              <Deleted deletion={deletion} />
+            ) : (
+              isAbsent && (
+                <p class="lead deleted">
+                  It does not exist.{view.hasOlder.value && ' A delete can be among the older changes.'}
+                </p>
+              )
+            )}
+            <p class="lead">{describeDifference(view, description)}</p>
+          </div>
         </div>
         <div class="buttons">
           {canWrite && <ChangeDialog view={view} description={description} />}
@@ -74,10 +87,23 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
           </button>
         </div>
       </header>
-      <Values view={view} description={description} />
+      {!isAbsent && <Values view={view} description={description} />}
       {view.conflicts.value.length > 0 && <Merged view={view} />}
       <History view={view} rows={rows} />
     </>
+  );
+}
+
+/** Who has deleted the entity, and when. */
+function Deleted({ deletion: { entry, existsIn } }: { readonly deletion: Deletion }) {
+  const { caller, origin, time, note } = entry;
+  return (
+    <p class="lead deleted">
+      <strong>Deleted</strong> by {callerName(caller) || 'a client'} in {origin} on{' '}
+      <time>{new Date(time.wallMillis).toISOString().slice(0, 19).replace('T', ' at ')} UTC</time>.
+      {existsIn.length > 0 && ` It still exists in ${formatList(existsIn)}.`}
+      {note !== null && ` Note: ${shorten(note)}`}
+    </p>
   );
 }
 

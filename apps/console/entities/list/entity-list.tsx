@@ -1,16 +1,11 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import type { EntityPage } from '@atoll/api/types.js';
-import { listEntities, RequestFailed } from '../console-client.js';
-import { shorten } from '../format.js';
-import { Link } from '../navigation.js';
-import { formatValue } from './describe-change.js';
+import type { EntityPage, EntityTypeDescription } from '@atoll/api/types.js';
+import { listEntities, RequestFailed } from '../../console-client.js';
+import { Scrolling } from '../../scrolling.js';
+import { EntityTable } from './entity-table.js';
 
 const entitiesPerPage = 50;
-
-/** The address of an entity; without an id, of the list of its type. */
-export const pathTo = (type: string, id = ''): string =>
-  `/entities/${encodeURIComponent(type)}${id === '' ? '' : `/${encodeURIComponent(id)}`}`;
 
 /** A text that is just less than `id`: a list after it begins with `id`. */
 function justBefore(id: string): string {
@@ -20,14 +15,15 @@ function justBefore(id: string): string {
 }
 
 interface EntityListProps {
-  readonly type: string;
+  readonly description: EntityTypeDescription;
   readonly regions: readonly string[];
   /** The list begins with this id. */
   readonly from?: string;
 }
 
 /** Entities in the order of their ids, from the first region that answers. */
-export function EntityList({ type, regions, from = '' }: EntityListProps) {
+export function EntityList({ description, regions, from = '' }: EntityListProps) {
+  const type = description.name;
   const list = useSignal<(EntityPage & { readonly source: string }) | undefined>(undefined);
   const problem = useSignal<string | undefined>(undefined);
   const readMore = async (): Promise<void> => {
@@ -57,32 +53,16 @@ export function EntityList({ type, regions, from = '' }: EntityListProps) {
     );
   }
   return (
-    <>
+    <div class="entity-list">
       <p class="note">As region {source} has them. Changes that have not arrived there are missing.</p>
-      <table class="entities">
-        <thead>
-          <tr>
-            <th>Id</th>
-            <th>Value</th>
-          </tr>
-        </thead>
-        <tbody>
-          {entities.map(({ id, value }) => (
-            <tr key={id}>
-              <td>
-                <Link href={pathTo(type, id)}>{id}</Link>
-              </td>
-              <td>{value === null ? 'deleted' : shorten(formatValue(value))}</td>
-            </tr>
-          ))}
-        </tbody>
-      </table>
+<Scrolling name={`Entities of ${type}`}>
+<EntityTable description={description} entities={entities} />
       {alert}
       {next !== null && (
         <button type="button" onClick={() => void readMore()}>
           More
         </button>
       )}
-    </>
+</Scrolling></div>
   );
 }
