@@ -5,10 +5,12 @@ import type {
   ConflictPage,
   ConflictQuery,
   EntityPage,
+  EntityQuery,
   EntityRef,
   HistoryPage,
   JsonObject,
   Problem,
+  QueryPage,
   WriteResult,
 } from '@atoll/api/types.js';
 import type { AdminClient } from '@atoll/client/admin';
@@ -19,6 +21,7 @@ import type {
   RegionChange,
   RegionContact,
 } from '@atoll/cli/console/console-api.js';
+import { noticeableMillis } from './format.js';
 import { openChanges } from './open-changes.js';
 
 /** The server of these pages or a region refused a request, or did not respond. */
@@ -27,6 +30,8 @@ export class RequestFailed extends Error {
     /** From the catalogue of errors; `unavailable` without a response. */
     readonly code: string,
     message: string,
+    /** The body of the response, if there is one. */
+    readonly problem: Partial<Problem> = {},
   ) {
     super(message);
   }
@@ -55,9 +60,8 @@ async function send(
     },
   );
   if (response.ok) return response;
-  const { code = 'unavailable', detail = `status ${response.status}` } =
-    await read<Partial<Problem>>(response);
-  throw new RequestFailed(code, detail);
+  const problem = await read<Partial<Problem>>(response);
+  throw new RequestFailed(problem.code ?? 'unavailable', problem.detail ?? `status ${response.status}`, problem);
 }
 
 async function read<Body>(response: Response): Promise<Body> {
@@ -77,8 +81,8 @@ export async function readInfo(): Promise<ConsoleInfo> {
 }
 
 /** Any other answer of a region, from its path below `/v1/`. */
-export async function readOf<Body>(region: string, path: string, signal?: AbortSignal): Promise<Body> {
-  return read(await send(`regions/${region}/v1/${path}`, { signal }));
+export async function readOf<Body>(region: string, path: string, call?: Call): Promise<Body> {
+  return read(await send(`regions/${region}/v1/${path}`, call));
 }
 
 /** The operators' API of a region. */
@@ -95,14 +99,17 @@ export function adminOf(region: string): AdminClient {
 export async function readAnywhere<Body>(
   regions: readonly string[],
   path: string,
+  call: Call = {},
 ): Promise<Body & { readonly source: string }> {
   const others = new AbortController();
   try {
     return await Promise.any(
-      regions.map(async (source) => ({ ...(await readOf<Body>(source, path, others.signal)), source })),
+      regions.map(async (source) => ({ ...(await readOf<Body>(source, path, { ...call, signal: others.signal })), source })),
     );
   } catch (error) {
-    throw (error as AggregateError).errors[0];
+    const errors = (error as AggregateError).errors as readonly RequestFailed[];
+    // The refusal of a region says more than the silence of another one.
+    throw errors.find(({ code }) => code !== 'unavailable') ?? errors[0];
   } finally {
     // A silent region would hold one of the six connections of the browser.
     others.abort();
@@ -162,15 +169,26 @@ export async function resolveConflict(region: string, id: string, change: Change
   return read(await send(path, { method: 'POST', headers: writeHeaders(region), body: change }));
 }
 
+/** A page of a list or of a query, and the region that sent it. */
+export interface ListedPage extends Omit<QueryPage, 'region'> {
+  readonly source: string;
+}
+
 /** Entities of a type in the order of their ids, from the first id after `after` on, as the first region that answers has them. */
 export function listEntities(
   regions: readonly string[],
   type: string,
   after: string,
   limit: number,
-): Promise<EntityPage & { readonly source: string }> {
+): Promise<ListedPage> {
   const page = new URLSearchParams({ limit: String(limit), ...(after !== '' && { after }) });
   return readAnywhere<EntityPage>(regions, `entities/${encodeURIComponent(type)}?${page.toString()}`);
+}
+
+/** A page of an index, from the first region that has it ready. It does not wait for a build, whose progress the page shows. */
+export function queryEntities(regions: readonly string[], type: string, query: EntityQuery): Promise<ListedPage> {
+  const call: Call = { method: 'POST', headers: { 'atoll-max-wait': String(noticeableMillis) }, body: query };
+  return readAnywhere<QueryPage>(regions, `entities/${encodeURIComponent(type)}/query`, call);
 }
 
 /** Time that a person waits for a write that needs other regions. */

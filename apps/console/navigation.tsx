@@ -1,9 +1,18 @@
-import { signal } from '@preact/signals';
+import { batch, signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 
 /** Path of the page that is shown. */
 export const path = signal(location.pathname);
-addEventListener('popstate', () => (path.value = location.pathname));
+/** The part of its address from `?` on. */
+export const search = signal(location.search);
+
+function readAddress(): void {
+  batch(() => {
+    path.value = location.pathname;
+    search.value = location.search;
+  });
+}
+addEventListener('popstate', readAddress);
 
 /** The decoded parts of a path. A typed address can have a `%` that encodes nothing. */
 export function segmentsOf(encoded: string): readonly string[] {
@@ -22,8 +31,8 @@ export const pathTo = (type: string, id = ''): string =>
 
 /** Shows another page, with an address of its own. */
 export function go(to: string): void {
-  history.pushState(null, '', to);
-  path.value = location.pathname;
+  if (to !== location.pathname + location.search) history.pushState(null, '', to);
+  readAddress();
   scrollTo(0, 0);
 }
 

@@ -3,7 +3,7 @@ import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { useKeys } from '../keys.js';
 import { go, pathTo } from '../navigation.js';
 import { EntityDetails } from './entity-details.js';
-import { EntityList } from './list/entity-list.js';
+import { TypeList } from './list/type-list.js';
 
 interface EntitiesPageProps {
   readonly types: readonly EntityTypeDescription[];
@@ -56,10 +56,7 @@ export function EntitiesPage({ types, regions, type, id, canWrite }: EntitiesPag
       {type !== '' && type !== name ? (
         <h1>There is no type {type}</h1>
       ) : id === '' ? (
-        <>
-          <h1>{name}</h1>
-          <EntityList key={name} description={description} regions={regions} />
-        </>
+<TypeList key={name} description={description} regions={regions} />
       ) : (
         <EntityDetails
           key={`${name}/${id}`}

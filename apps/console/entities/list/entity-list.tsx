@@ -1,11 +1,15 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import type { EntityPage, EntityTypeDescription } from '@atoll/api/types.js';
-import { listEntities, RequestFailed } from '../../console-client.js';
+import { countedEntitiesMax } from '@atoll/api/limits.js';
+import type { EntityQuery, EntityTypeDescription } from '@atoll/api/types.js';
+import { listEntities, queryEntities, RequestFailed, type ListedPage } from '../../console-client.js';
+import { formatCount, formatEntities } from '../../format.js';
 import { Scrolling } from '../../scrolling.js';
 import { EntityTable } from './entity-table.js';
 
 const entitiesPerPage = 50;
+/** Between two queries of an index that is being built. */
+const buildPauseMillis = 1_000;
 
 /** A text that is just less than `id`: a list after it begins with `id`. */
 function justBefore(id: string): string {
@@ -17,52 +21,90 @@ function justBefore(id: string): string {
 interface EntityListProps {
   readonly description: EntityTypeDescription;
   readonly regions: readonly string[];
-  /** The list begins with this id. */
+  /** Without it, the list has all entities in the order of their ids. */
+  readonly query?: EntityQuery | undefined;
+  /** Without a query, the list begins with this id. */
   readonly from?: string;
 }
 
-/** Entities in the order of their ids, from the first region that answers. */
-export function EntityList({ description, regions, from = '' }: EntityListProps) {
+/** Pages of entities, from the first region that answers. */
+export function EntityList({ description, regions, query, from = '' }: EntityListProps) {
   const type = description.name;
-  const list = useSignal<(EntityPage & { readonly source: string }) | undefined>(undefined);
-  const problem = useSignal<string | undefined>(undefined);
+  const list = useSignal<ListedPage | undefined>(undefined);
+  const failure = useSignal<RequestFailed | undefined>(undefined);
+  const readPage = (known: ListedPage | undefined): Promise<ListedPage> => {
+    const asked = known === undefined ? regions : [known.source];
+    const after = known?.next ?? undefined;
+    return query === undefined
+      ? listEntities(asked, type, after ?? justBefore(from), entitiesPerPage)
+      : queryEntities(asked, type, { ...query, after, limit: entitiesPerPage, count: known === undefined });
+  };
   const readMore = async (): Promise<void> => {
     const known = list.value;
     try {
-      const asked = known === undefined ? regions : [known.source];
-      const page = await listEntities(asked, type, known?.next ?? justBefore(from), entitiesPerPage);
+      const page = await readPage(known);
       // After a double click, the other request may have added this page.
       if (list.value !== known) return;
-      list.value = { ...page, entities: [...(known?.entities ?? []), ...page.entities] };
-      problem.value = undefined;
+      // An entity whose key has changed since the last page can be on both.
+      const ids = new Set(page.entities.map(({ id }) => id));
+      const earlier = known?.entities.filter(({ id }) => !ids.has(id)) ?? [];
+      list.value = { ...known, ...page, entities: [...earlier, ...page.entities] };
+      failure.value = undefined;
     } catch (error) {
       if (!(error instanceof RequestFailed)) throw error;
-      problem.value = error.message;
+      failure.value = error;
     }
   };
   useEffect(() => void readMore(), []);
-  const alert = problem.value !== undefined && <p role="alert">{problem.value}</p>;
+  useEffect(() => {
+    if (failure.value?.code !== 'index_not_ready') return undefined;
+    const timer = setTimeout(() => void readMore(), buildPauseMillis);
+    return () => clearTimeout(timer);
+  }, [failure.value]);
+  const alert = failure.value !== undefined && <Failure failure={failure.value} />;
   if (list.value === undefined) return alert;
-  const { entities, next, source } = list.value;
-  if (entities.length === 0) {
+  const { entities, next, source, count } = list.value;
+  if (entities.length === 0 && next === null) {
     return (
-      <p class="lead">
+      <p class="lead" role="status">
         Region {source} has no {type}
+        {query !== undefined && ' that matches'}
         {from !== '' && ` from ${from} on`}.
       </p>
     );
   }
   return (
     <div class="entity-list">
-      <p class="note">As region {source} has them. Changes that have not arrived there are missing.</p>
-<Scrolling name={`Entities of ${type}`}>
-<EntityTable description={description} entities={entities} />
-      {alert}
-      {next !== null && (
-        <button type="button" onClick={() => void readMore()}>
-          More
-        </button>
+      <p class="note" role="status">
+        {count !== undefined && `${count >= countedEntitiesMax ? 'At least ' : ''}${formatEntities(count)}. `}
+        As region {source} has them. Changes that have not arrived there are missing.
+      </p>
+      <Scrolling name={`Entities of ${type}`}>
+        <EntityTable description={description} entities={entities} />
+        {alert}
+        {next !== null && (
+          <button type="button" onClick={() => void readMore()}>
+            More
+          </button>
+        )}
+      </Scrolling>
+    </div>
+  );
+}
+
+function Failure({ failure: { code, message, problem } }: { readonly failure: RequestFailed }) {
+  if (code !== 'index_not_ready') return <p role="alert">{message}</p>;
+  const { region, progress: { done = 0, total = 0 } = {} } = problem;
+  return (
+    <div class="building">
+      <p class="lead" role="status">
+        Region {region} is building this index. The list appears when it is ready.
+      </p>
+      {total > 0 && (
+        <label class="note">
+          <progress value={done} max={total} /> {formatCount(done)} of {formatEntities(Math.max(done, total))}
+        </label>
       )}
-</Scrolling></div>
+    </div>
   );
 }

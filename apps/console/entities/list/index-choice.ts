@@ -1,0 +1,102 @@
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import type { EntityQuery, EntityTypeDescription, Json } from '@atoll/api/types.js';
+import { isObject } from '../describe-change.js';
+import { formsOf, type OperationForm } from '../operation-forms.js';
+
+/** One end of a range. An empty text leaves it open. */
+export interface RangeEnd {
+  readonly operator: 'gt' | 'gte' | 'lt' | 'lte';
+  readonly text: string;
+}
+
+/** What a person asks of an index, as entered. In an address: `?index=byCustomer&where.customer=c17&gte=2026-01&order=desc`. */
+export interface IndexChoice {
+  /** Empty: all entities, by id. */
+  readonly index: string;
+  /** By field. An empty text stands for `null`, and `""` for the empty text. */
+  readonly where: ReadonlyMap<string, string>;
+  readonly lower: RangeEnd;
+  readonly upper: RangeEnd;
+  readonly order: 'asc' | 'desc';
+}
+
+/** How a key of an index is entered. */
+export interface KeyInput {
+  readonly input: OperationForm['input'];
+  readonly acceptsNull: boolean;
+}
+
+const wherePrefix = 'where.';
+const booleans = ['true', 'false'];
+const registers = ['last-writer-wins', 'multi-value', 'max-register', 'min-register'];
+
+/** @param search the part of an address from `?` on */
+export function readChoice(search: string): IndexChoice {
+  const parameters = new URLSearchParams(search);
+  const endOf = (open: 'gt' | 'lt'): RangeEnd => {
+    const operator = parameters.has(open) ? open : (`${open}e` as const);
+    return { operator, text: parameters.get(operator) ?? '' };
+  };
+  const where = [...parameters].filter(([name]) => name.startsWith(wherePrefix));
+  return {
+    index: parameters.get('index') ?? '',
+    where: new Map(where.map(([name, text]) => [name.slice(wherePrefix.length), text])),
+    lower: endOf('gt'),
+    upper: endOf('lt'),
+    order: parameters.get('order') === 'desc' ? 'desc' : 'asc',
+  };
+}
+
+/** The inverse of `readChoice`. */
+export function searchOf({ index, where, lower, upper, order }: IndexChoice): string {
+  if (index === '') return '';
+  const parameters = new URLSearchParams({ index });
+  for (const [field, text] of where) parameters.set(wherePrefix + field, text);
+  for (const { operator, text } of [lower, upper]) if (text !== '') parameters.set(operator, text);
+  if (order === 'desc') parameters.set('order', order);
+  return `?${parameters.toString()}`;
+}
+
+/** `undefined` if the type has no index of this name, which can come from a typed address. */
+export function indexOf({ indexes }: EntityTypeDescription, name: string) {
+  return Object.hasOwn(indexes, name) ? indexes[name] : undefined;
+}
+
+/** `undefined` if the type has no such index, or a field of `by` has not been entered. */
+export function queryOf(description: EntityTypeDescription, choice: IndexChoice): EntityQuery | undefined {
+  const index = indexOf(description, choice.index);
+  if (index === undefined || index.by.some((field) => !choice.where.has(field))) return undefined;
+  const { by, orderBy } = index;
+  const keyOf = (field: string, text = ''): Json => readKey(keyInputOf(description, field), text);
+  const range = [choice.lower, choice.upper].flatMap(({ operator, text }) => {
+    if (orderBy === null || text === '') return [];
+    const key = keyOf(orderBy, text);
+    return [[operator, typeof key === 'object' ? text : key] as const];
+  });
+  return {
+    index: choice.index,
+    where: Object.fromEntries(by.map((field) => [field, keyOf(field, choice.where.get(field))])),
+    ...(range.length > 0 && { range: Object.fromEntries(range) }),
+    order: choice.order,
+  };
+}
+
+export function keyInputOf({ fields }: EntityTypeDescription, field: string): KeyInput {
+  const policy = fields[field]?.policy ?? null;
+  const name = isObject(policy) ? String(policy['name']) : '';
+  const input = name === 'flag' ? booleans : (formsOf(policy)[0]?.input ?? 'json');
+  return { input, acceptsNull: registers.includes(name) };
+}
+
+function readKey({ input }: KeyInput, text: string): Json {
+  if (text === '') return null;
+  if (text === '""') return '';
+  if (input === 'number') return Number.isFinite(Number(text)) ? Number(text) : text;
+  if (input !== 'json' && String(input) !== String(booleans)) return text;
+  try {
+    return parseJson(text) as Json;
+  } catch {
+    // A text needs no quotes.
+    return text;
+  }
+}
