@@ -61,7 +61,11 @@ async function send(
   );
   if (response.ok) return response;
   const problem = await read<Partial<Problem>>(response);
-  throw new RequestFailed(problem.code ?? 'unavailable', problem.detail ?? `status ${response.status}`, problem);
+  throw new RequestFailed(
+    problem.code ?? 'unavailable',
+    problem.detail ?? `status ${response.status}`,
+    problem,
+  );
 }
 
 async function read<Body>(response: Response): Promise<Body> {
@@ -104,7 +108,10 @@ export async function readAnywhere<Body>(
   const others = new AbortController();
   try {
     return await Promise.any(
-      regions.map(async (source) => ({ ...(await readOf<Body>(source, path, { ...call, signal: others.signal })), source })),
+      regions.map(async (source) => ({
+        ...(await readOf<Body>(source, path, { ...call, signal: others.signal })),
+        source,
+      })),
     );
   } catch (error) {
     const errors = (error as AggregateError).errors as readonly RequestFailed[];
@@ -186,7 +193,11 @@ export function listEntities(
 }
 
 /** A page of an index, from the first region that has it ready. It does not wait for a build, whose progress the page shows. */
-export function queryEntities(regions: readonly string[], type: string, query: EntityQuery): Promise<ListedPage> {
+export function queryEntities(
+  regions: readonly string[],
+  type: string,
+  query: EntityQuery,
+): Promise<ListedPage> {
   const call: Call = { method: 'POST', headers: { 'atoll-max-wait': String(noticeableMillis) }, body: query };
   return readAnywhere<QueryPage>(regions, `entities/${encodeURIComponent(type)}/query`, call);
 }

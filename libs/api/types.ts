@@ -126,6 +126,8 @@ export interface Problem {
   readonly errors: readonly { readonly path: string; readonly code: string; readonly detail: string }[];
   /** With the code `session_lost_writes`: the token to continue with. */
   readonly session?: string;
+  /** With the code `index_not_ready`: entities that the build has done, and their number when it began. */
+  readonly progress?: { readonly done: number; readonly total: number };
 }
 
 /** Result of a read. */

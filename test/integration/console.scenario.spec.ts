@@ -1,15 +1,18 @@
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { promisify } from 'node:util';
 import pg from 'pg';
 import type { Page } from 'playwright-core';
 import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, onTestFinished } from 'vitest';
+import { z } from 'zod';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
-import type { JsonObject } from '@atoll/api/types.js';
+import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
 import { awaitConvergence, createRegionClient, joinRegion, removeRegion } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
+import { addWinsSet, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';
 import { repositoryRoot } from '../paths.js';
@@ -440,6 +443,97 @@ describe('the form of an entity', () => {
   });
 });
 
+it('finds entities by an index, and shows how to bring a deleted one back', async () => {
+  const token = 'the-token-of-a-cleanup-job';
+  const card = entity({
+    fields: { board: lastWriterWins(z.string()), votes: counter(), labels: addWinsSet() },
+    indexes: { byBoard: { by: ['board'], orderBy: 'votes' } },
+  });
+  const cards = defineAtoll({ entities: { card } });
+  const memory = await MemoryApiServers.started([{ role: 'write', name: 'cleanup', token }], {
+    us: cards,
+    eu: cards,
+  });
+  onTestFinished(() => memory.stop());
+  const us = { region: 'us', url: (await memory.listen('us')).base, token };
+  const client = createRegionClient(us);
+  onTestFinished(() => client.close());
+  const served = await serveConsole({ port: 0, regions: [us] });
+  onTestFinished(() => served.close());
+  for (let votes = 1; votes <= 60; votes += 1) {
+    const operations: FieldOperation[] = [
+      { field: 'board', op: 'set', value: votes === 58 ? 'other' : 'a & b' },
+      { field: 'votes', op: 'increment', by: votes },
+      ...['v', 'w', 'x', 'y', 'z'].map((element) => ({ field: 'labels', op: 'add', element })),
+    ];
+    await client.change(
+      { type: 'card', id: `c${votes}` },
+      { operations },
+      { mutationId: crypto.randomUUID() },
+    );
+  }
+  await client.query('card', { index: 'byBoard', where: { board: null } }, { maxWaitMillis: 30_000 });
+  const ids = () => page.getByRole('rowheader').allInnerTexts();
+
+  await page.goto(`${served.url}/entities/card`);
+  await page.getByRole('row', { name: 'c1 a & b 1 v w x +2 more' }).waitFor();
+  expect(await page.locator('thead th').allInnerTexts()).toEqual(['Id', 'board', 'votes', 'labels']);
+  await page.getByRole('combobox', { name: 'Index' }).press('ArrowDown');
+  await page.getByText('Enter board, and press Find.').waitFor();
+  // Board; from; its value; up to; its value; order; Find.
+  for (const keys of ['a & b', '', '5', 'b', '60', 'd', '\n']) {
+    await page.keyboard.press('Tab');
+    await page.keyboard.type(keys);
+  }
+  await page.getByText('54 entities, as region us has them.').waitFor();
+  expect(new URL(page.url()).search).toBe('?index=byBoard&where.board=a+%26+b&gte=5&lt=60&order=desc');
+  await page.getByRole('button', { name: 'More' }).press('Enter');
+  const found = Array.from({ length: 55 }, (_, place) => `c${59 - place}`).filter((id) => id !== 'c58');
+  await expect.poll(ids).toEqual(found);
+  expect(browser.errors).toEqual([]);
+
+  // As in a region that has just got the index.
+  const database = memory.databases.get('us')!;
+  database.indexBuildStep = 0;
+  for (const index of database.indexes.values()) index.progress = { isReady: false, done: 20, total: 60 };
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.reload();
+  await page.getByRole('progressbar', { name: '20 of 60 entities' }).waitFor();
+  expect(await page.getByRole('textbox', { name: 'board' }).inputValue()).toBe('a & b');
+  database.indexBuildStep = 100;
+  await expect.poll(ids).toEqual(found.slice(0, 50));
+  await page.getByRole('textbox', { name: 'Lower bound of votes' }).fill('59');
+  await page.keyboard.press('Enter');
+  await expect.poll(ids).toEqual(['c59']);
+  expect(await tooWide(page)).toEqual([]);
+  expect(await violations(page)).toEqual([]);
+
+  await page.getByRole('link', { name: 'c59' }).click();
+  await page.getByRole('row', { name: /^votes 59/ }).waitFor();
+  await client.remove({ type: 'card', id: 'c59' }, { mutationId: crypto.randomUUID() });
+  await page
+    .getByRole('status')
+    .getByText(/^Deleted by cleanup in us on \d{4}-\d\d-\d\d at [\d:]{8} UTC\.$/)
+    .waitFor();
+  expect(await violations(page)).toEqual([]);
+  const command = await page.locator('pre').innerText();
+  await promisify(execFile)(
+    'sh',
+    ['-c', command.replace('npx --no -- atoll', '"$0" apps/cli/bin/atoll.js'), process.execPath],
+    {
+      cwd: repositoryRoot,
+      env: {
+        ...process.env,
+        ATOLL_ENDPOINTS: `us=${us.url};eu=${(await memory.listen('eu')).base}`,
+        ATOLL_TOKEN: token,
+      },
+    },
+  );
+  await page.getByRole('row', { name: /^votes 59/ }).waitFor();
+  await page.goBack();
+  await expect.poll(ids).toEqual(['c59']);
+});
+
 it('offers only what the access token allows, and names the role that is missing', async () => {
   const token = 'a-token-that-only-reads';
   const memory = await MemoryApiServers.started([{ role: 'read', name: 'reader', token }]);
@@ -498,8 +592,12 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
   page.on('request', (request) => {
     if (request.method() === 'GET' && !request.url().includes('/api/changes')) paths.add(request.url());
   });
+  memory.at('us').telemetry.observe('lag_millis', 5_000, { from: 'eu', to: 'us' });
   await page.goto(withKey);
   await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
+  await page.locator('td.late', { hasText: '5 s, slow' }).waitFor();
+  // These regions have no strong type.
+  expect(await page.locator('main').innerText()).not.toContain('strong');
   expect(await page.getByRole('button', { name: 'Move leaders…' }).count()).toBe(0);
   await page.goto(`${url}/entities/cart/1`);
   await page.getByText('It is equal in us and eu.').waitFor();

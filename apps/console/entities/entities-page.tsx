@@ -56,7 +56,7 @@ export function EntitiesPage({ types, regions, type, id, canWrite }: EntitiesPag
       {type !== '' && type !== name ? (
         <h1>There is no type {type}</h1>
       ) : id === '' ? (
-<TypeList key={name} description={description} regions={regions} />
+        <TypeList key={name} description={description} regions={regions} />
       ) : (
         <EntityDetails
           key={`${name}/${id}`}

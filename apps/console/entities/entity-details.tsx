@@ -1,12 +1,12 @@
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { ChangeDialog } from './change-dialog.js';
-import { commandToShow } from './command-to-show.js';
 import { callerName, ConflictTable } from './conflict-table.js';
 import { describeChange, formatValue, isObject, policyWords } from './describe-change.js';
 import { EntityView } from './entity-view.js';
 import { findDeletion, type Deletion } from './find-deletion.js';
 import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js';
+import { commandToShow, commandToUndo } from './shell-commands.js';
 import { formatList, shorten } from '../format.js';
 import { LongText } from '../long-text.js';
 import { Scrolling } from '../scrolling.js';
@@ -87,6 +87,9 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
           </button>
         </div>
       </header>
+      {isAbsent && deletion !== undefined && (
+        <Undo command={commandToUndo(view.entity, deletion.entry.time.wallMillis)} />
+      )}
       {!isAbsent && <Values view={view} description={description} />}
       {view.conflicts.value.length > 0 && <Merged view={view} />}
       <History view={view} rows={rows} />
@@ -104,6 +107,20 @@ function Deleted({ deletion: { entry, existsIn } }: { readonly deletion: Deletio
       {existsIn.length > 0 && ` It still exists in ${formatList(existsIn)}.`}
       {note !== null && ` Note: ${shorten(note)}`}
     </p>
+  );
+}
+
+function Undo({ command }: { readonly command: string }) {
+  return (
+    <section class="undo">
+      <p class="note">
+        This command brings it back. Without <code>--apply</code>, it only shows what it would do.
+      </p>
+      <pre>{command}</pre>
+      <button type="button" onClick={() => void navigator.clipboard.writeText(command)}>
+        Copy
+      </button>
+    </section>
   );
 }
 

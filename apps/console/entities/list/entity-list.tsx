@@ -76,8 +76,8 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
   return (
     <div class="entity-list">
       <p class="note" role="status">
-        {count !== undefined && `${count >= countedEntitiesMax ? 'At least ' : ''}${formatEntities(count)}. `}
-        As region {source} has them. Changes that have not arrived there are missing.
+        {count === undefined ? 'As' : `${describeCount(count)}, as`} region {source} has them. Changes that
+        have not arrived there are missing.
       </p>
       <Scrolling name={`Entities of ${type}`}>
         <EntityTable description={description} entities={entities} />
@@ -91,6 +91,9 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
     </div>
   );
 }
+
+const describeCount = (count: number): string =>
+  `${count < countedEntitiesMax ? '' : 'At least '}${formatEntities(count)}`;
 
 function Failure({ failure: { code, message, problem } }: { readonly failure: RequestFailed }) {
   if (code !== 'index_not_ready') return <p role="alert">{message}</p>;

@@ -17,36 +17,36 @@ export function EntityTable({ description: { name: type, fields }, entities }: E
     alignment: holdsNumbers(policy) ? 'number' : '',
   }));
   return (
-      <table class="entities stacked">
-        <thead>
-          <tr>
-            <th>Id</th>
-            {columns.map(({ field, alignment }) => (
-              <th key={field} class={alignment}>
-                {field}
-              </th>
-            ))}
-          </tr>
-        </thead>
-        <tbody>
-          {entities.map(({ id, value }) => (
-            <tr key={id}>
-              <th scope="row" title={id}>
-                <Link href={pathTo(type, id)}>{id}</Link>
-                {value === null && <small> deleted</small>}
-              </th>
-              {columns.map(({ field, policy, alignment }) => {
-                const cell = cellOf(policy, value?.[field]);
-                return (
-                  <td key={field} data-label={field} class={`${cell.kind} ${alignment}`}>
-                    <Cell cell={cell} />
-                  </td>
-                );
-              })}
-            </tr>
+    <table class="entities stacked">
+      <thead>
+        <tr>
+          <th>Id</th>
+          {columns.map(({ field, alignment }) => (
+            <th key={field} class={alignment}>
+              {field}
+            </th>
           ))}
-        </tbody>
-      </table>
+        </tr>
+      </thead>
+      <tbody>
+        {entities.map(({ id, value }) => (
+          <tr key={id}>
+            <th scope="row" title={id}>
+              <Link href={pathTo(type, id)}>{id}</Link>
+              {value === null && <small> deleted</small>}
+            </th>
+            {columns.map(({ field, policy, alignment }) => {
+              const cell = cellOf(policy, value?.[field]);
+              return (
+                <td key={field} data-label={field} class={`${cell.kind} ${alignment}`}>
+                  <Cell cell={cell} />
+                </td>
+              );
+            })}
+          </tr>
+        ))}
+      </tbody>
+    </table>
   );
 }
 

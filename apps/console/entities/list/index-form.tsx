@@ -20,7 +20,9 @@ export function IndexForm({ description, choice, onChoose }: IndexFormProps) {
   const index = indexOf(description, choice.index);
   const { by = [], orderBy = null } = index ?? {};
   const draft = useMemo(() => {
-    const where = by.map((field) => [field, choice.where.get(field) ?? firstText(keyInputOf(description, field))] as const);
+    const where = by.map(
+      (field) => [field, choice.where.get(field) ?? firstText(keyInputOf(description, field))] as const,
+    );
     return signal<IndexChoice>({ ...choice, where: new Map(where) });
   }, [choice, description]);
   const edit = (part: Partial<IndexChoice>): void => void (draft.value = { ...draft.value, ...part });
@@ -68,7 +70,9 @@ export function IndexForm({ description, choice, onChoose }: IndexFormProps) {
             <select
               aria-label={`Kind of ${name.toLowerCase()}`}
               value={draft.value[end].operator}
-              onChange={({ currentTarget }) => edit({ [end]: { ...draft.value[end], operator: currentTarget.value } })}
+              onChange={({ currentTarget }) =>
+                edit({ [end]: { ...draft.value[end], operator: currentTarget.value } })
+              }
             >
               {Object.entries(operators).map(([operator, words]) => (
                 <option key={operator} value={operator}>
@@ -91,7 +95,9 @@ export function IndexForm({ description, choice, onChoose }: IndexFormProps) {
             <small>Order by {orderBy ?? 'id'}</small>
             <select
               value={order}
-              onChange={({ currentTarget }) => edit({ order: currentTarget.value === 'desc' ? 'desc' : 'asc' })}
+              onChange={({ currentTarget }) =>
+                edit({ order: currentTarget.value === 'desc' ? 'desc' : 'asc' })
+              }
             >
               <option value="asc">ascending</option>
               <option value="desc">descending</option>

@@ -30,7 +30,12 @@ export function TypeList({ description, regions }: TypeListProps) {
         <IndexForm description={description} choice={choice} onChoose={choose} />
       )}
       {choice.index === '' || query !== undefined ? (
-        <EntityList key={`${choices.value}${search.value}`} description={description} regions={regions} query={query} />
+        <EntityList
+          key={`${choices.value}${search.value}`}
+          description={description}
+          regions={regions}
+          query={query}
+        />
       ) : index === undefined ? (
         <p role="alert">
           {description.name} has no index {choice.index}.

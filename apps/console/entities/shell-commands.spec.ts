@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
-import { commandToShow } from './command-to-show.js';
+import { commandToShow } from './shell-commands.js';
 
 it.each(['42', "'; echo other; '", '--endpoint=us=http://example.org', '$(echo other) `echo other` "'])(
   'passes the id %s to the program as it is',

@@ -1,0 +1,16 @@
+import type { EntityRef } from '@atoll/api/types.js';
+
+/** The command that shows an entity in every region. */
+export const commandToShow = (entity: EntityRef): string => commandFor('get --everywhere', entity);
+
+/** The command that gives an entity the value that it had before this time. */
+export const commandToUndo = (entity: EntityRef, sinceMillis: number): string =>
+  commandFor(`undo --since ${new Date(sinceMillis).toISOString()} --apply`, entity);
+
+/**
+ * Clients choose ids. One that contains a quote or begins with `--` must not do anything else on the machine of the person who
+ * pastes the command.
+ */
+function commandFor(command: string, { type, id }: EntityRef): string {
+  return `npx --no -- atoll ${command} -- ${type} '${id.replaceAll("'", String.raw`'\''`)}'`;
+}
