@@ -1,8 +1,9 @@
 import { AtollError } from './errors.js';
 import { Failover } from './failover.js';
 import { createRegionClient, type RegionClient } from './region-client.js';
-import type { SessionOptions } from './session/session-context.js';
+import type { ClientContext, SessionOptions } from './session/session-context.js';
 import { createSession, type Session } from './session/session.js';
+import { SharedFeeds } from './session/shared-feeds.js';
 
 export interface AtollOptions {
   /** Base URL of each region, for example `{ us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' }`. */
@@ -31,11 +32,13 @@ export interface AtollClient<D = unknown> {
   barrier(): Promise<string>;
   /** Whether any region serves. */
   isReady(): Promise<boolean>;
+  /** Closes the connections, and ends the live lists. */
   close(): void;
 }
 
 const connectMillisDefault = 300;
 const timeoutMillisDefault = 15_000;
+const refreshMillisDefault = 60_000;
 
 /** Sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
 export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D> {
@@ -61,18 +64,21 @@ export function combineRegions<D>(
     nearest,
     connectMillis = connectMillisDefault,
     timeoutMillis = timeoutMillisDefault,
-  }: Omit<AtollOptions, 'regions' | 'token'>,
+    refreshMillis = refreshMillisDefault,
+  }: Omit<AtollOptions, 'regions' | 'token'> & Partial<Pick<ClientContext, 'refreshMillis'>>,
 ): AtollClient<D> {
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));
   const failover = new Failover(byDistance, { connectMillis, timeoutMillis });
+  const feeds = new SharedFeeds(failover);
   return {
-    session: (options) => createSession<D>(failover, options),
+    session: (options) => createSession<D>({ failover, feeds, refreshMillis }, options),
     barrier: () => failover.call((region, signal) => region.barrier({ signal })),
     async isReady() {
       const ready = await Promise.all(byDistance.map((region) => failover.check(region)));
       return ready.includes(true);
     },
     close() {
+      feeds.close();
       for (const region of byDistance) region.close();
     },
   };

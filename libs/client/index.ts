@@ -4,6 +4,8 @@ export { newMutationId, type RepeatableRequest } from './mutation-id.js';
 export type { BatchOutcome } from './session/batch.js';
 export type { Written } from './session/changes.js';
 export type { Changed, EntityApi } from './session/entities.js';
+export type { ListSnapshot, LiveList } from './session/followed-query.js';
+export type { QueryPage, Selection } from './session/queries.js';
 export type {
   Conflict,
   ConflictPage,

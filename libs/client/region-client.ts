@@ -86,7 +86,7 @@ export interface RegionClient {
   /** Newest first. */
   history(entity: EntityRef, page: PageQuery, options?: Pick<CallOptions, 'signal'>): Promise<HistoryPage>;
   /** The declared entity types. */
-  types(): Promise<readonly EntityTypeDescription[]>;
+  types(options?: Pick<CallOptions, 'signal'>): Promise<readonly EntityTypeDescription[]>;
   conflicts(query: ConflictQuery, options?: Pick<CallOptions, 'signal'>): Promise<ConflictPage>;
   /** Open conflicts of each field that has some, most entities first. */
   conflictSummary(): Promise<readonly ConflictCount[]>;
@@ -156,7 +156,8 @@ export function createRegionClient({
     ...reads(json, get),
     ...writes(json),
     ...conflictCalls(json, get),
-    types: async () => (await get<{ readonly types: readonly EntityTypeDescription[] }>('/v1/types')).types,
+    types: async (options) =>
+      (await get<{ readonly types: readonly EntityTypeDescription[] }>('/v1/types', options)).types,
     async barrier(options = {}) {
       return (await json<{ readonly token: string }>({ method: 'POST', path: '/v1/barriers', options }))
         .token;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll } from 'vitest';
-import type { AtollClient, AtollOptions, Session } from '@atoll/client';
+import type { AtollClient, Session } from '@atoll/client';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { combineRegions } from '@atoll/client/internal';
 import type { Writable } from '@atoll/core/encoding/collections.js';
@@ -86,7 +86,7 @@ export function useTwoRegions<D extends Atoll>(declaration: D) {
 
   function client(
     nearest: Region,
-    options: Pick<AtollOptions, 'connectMillis' | 'timeoutMillis'> = {},
+    options: Omit<Parameters<typeof combineRegions>[1], 'nearest'> = {},
   ): AtollClient<D> {
     const regions = names.map((region) => createRegionClient({ region, url: doors[region].url }));
     const atoll = combineRegions<D>(regions, { nearest, ...options });
@@ -108,6 +108,15 @@ export function useTwoRegions<D extends Atoll>(declaration: D) {
     servers: {
       cut: () => servers.cut(),
       heal: () => servers.heal(),
+      /** The region builds its indexes again, and gets no further until the returned function is called. */
+      holdIndexes(region: Region): () => void {
+        const database = servers.databases.get(region)!;
+        const { indexBuildStep } = database;
+        database.indexBuildStep = 0;
+        for (const record of database.indexes.values())
+          record.progress = { isReady: false, done: 0, total: 1 };
+        return () => (database.indexBuildStep = indexBuildStep);
+      },
       healTowards: (to: Region) => servers.links.heal(to === 'us' ? 'eu' : 'us', to),
     },
     doors,

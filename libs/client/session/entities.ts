@@ -1,5 +1,5 @@
-import type { Moment, Notice } from '@atoll/api/types.js';
-import type { EntityValue } from '@atoll/schema';
+import type { Moment } from '@atoll/api/types.js';
+import type { EntityValue, IndexName } from '@atoll/schema';
 import { AtollError } from '../errors.js';
 import {
   encodeChange,
@@ -13,7 +13,15 @@ import {
   type Written,
 } from './changes.js';
 import { followChanges } from './follow-changes.js';
+import { FollowedQuery, type LiveList } from './followed-query.js';
 import { markAsStrong, type Inputs } from './guard.js';
+import {
+  queryIndex,
+  type AnySelection,
+  type QueryArguments,
+  type QueryOptions,
+  type QueryPage,
+} from './queries.js';
 import {
   readInSession,
   readOf,
@@ -71,6 +79,20 @@ export interface EntityApi<E> {
   readPast(id: string, options: PastReadOptions): Promise<Read<E>>;
   /** A page of the entities that exist, in the order of their ids. The next page can come from any region. */
   list(options?: PageOptions): Promise<EntityPage<E>>;
+  /**
+   * A page of the entities that an index finds. The next page can come from any region.
+   *
+   * @throws AtollError `unknown_index`; `index_not_ready` if no region in reach has built the index in time
+   */
+  query<I extends IndexName<E>, Counts extends boolean = false>(
+    index: I,
+    ...query: QueryArguments<E, I, QueryOptions<Counts>>
+  ): Promise<QueryPage<E, Counts>>;
+  /**
+   * The first page of a query, and the whole page again whenever it differs, at most five times a second. It waits while no region
+   * serves, and throws errors that are not `retryable`. All lists of a type share one feed.
+   */
+  followQuery<I extends IndexName<E>>(index: I, ...query: QueryArguments<E, I>): LiveList<E>;
   /**
    * Creates the entity, or fails with `precondition_failed` if it exists. Two regions can both create an entity of an eventual
    * type, which is then merged; of a strong type, only one creates it.
@@ -169,6 +191,16 @@ export class Entities<E> implements EntityApi<E> {
     return { entities: entities as EntityPage<E>['entities'], next: result.next, ...source };
   }
 
+  query<Counts extends boolean>(index: string, query: unknown = {}): Promise<QueryPage<E, Counts>> {
+    const page = queryIndex<E>(this.context, { type: this.type, index }, query as AnySelection);
+    return page as Promise<QueryPage<E, Counts>>;
+  }
+
+  followQuery(index: string, query: unknown = {}): LiveList<E> {
+    const { where, range, order, limit } = query as AnySelection;
+    return new FollowedQuery(this.context, this.type, { index, where, range, order, limit });
+  }
+
   create(id: string, operations: Operations<E>, options: CreateOptions = {}): Promise<Written> {
     return this.write({ ...options, type: this.type, id, create: operations });
   }
@@ -183,14 +215,17 @@ export class Entities<E> implements EntityApi<E> {
 
   follow(id?: string, { after }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
     const { failover, tokens } = this.context;
-    const query = { type: this.type, id, after: after ?? tokens.all };
-    return followChanges(failover, query, (notice: Notice) => ({
-      id: notice.id,
-      value: notice.value as EntityValue<E> | null,
-      version: notice.version,
-      changedFields: notice.changedFields,
-      position: notice.position,
-    }));
+    const start = after ?? tokens.all;
+    return followChanges(failover, {
+      queryAfter: (position = start) => ({ type: this.type, id, after: position }),
+      convert: (notice) => ({
+        id: notice.id,
+        value: notice.value as EntityValue<E> | null,
+        version: notice.version,
+        changedFields: notice.changedFields,
+        position: notice.position,
+      }),
+    });
   }
 
   async history(id: string, { after, limit, ...options }: PageOptions = {}): Promise<HistoryPage<E>> {

@@ -11,16 +11,22 @@ const reconnectMillis = 100;
 /** Ends the attempts to open a feed that has no reader any more. */
 const stopped = new Error('the feed was stopped');
 
+interface FollowRules<T> {
+  /** The query of each connection. @param position how far the earlier connections have come; absent for the first */
+  readonly queryAfter: (position: string | undefined) => FeedQuery;
+  readonly convert: (notice: Notice) => T;
+  /** Called before the first notice of each connection. */
+  readonly onOpen?: (region: RegionClient) => void;
+}
+
 /**
- * The notices of a feed that moves to another region when its region fails, and continues after the last notice. While no region
- * serves, it waits.
+ * The notices of a feed that moves to another region when its region fails. While no region serves, it waits.
  *
  * @throws AtollError if a region refuses the feed for good
  */
 export function followChanges<T>(
   failover: Failover,
-  query: FeedQuery,
-  convert: (notice: Notice) => T,
+  { queryAfter, convert, onOpen }: FollowRules<T>,
 ): AsyncIterableIterator<T> {
   let running: { readonly region: RegionClient; readonly feed: Feed } | undefined;
   let isStopped = false;
@@ -37,17 +43,18 @@ export function followChanges<T>(
   };
 
   const items = (async function* (): AsyncGenerator<T> {
-    let { after } = query;
+    let after: string | undefined;
     while (!isStopped) {
       try {
         running = await failover.call(async (region, signal) => {
           if (isStopped) throw stopped;
-          return { region, feed: await region.changes({ ...query, after }, { signal }) };
+          return { region, feed: await region.changes(queryAfter(after), { signal }) };
         });
         if (isStopped) return;
         after ??= running.feed.start;
         lastMillis = performance.now();
         void watch(running);
+        onOpen?.(running.region);
         for await (const notice of running.feed) {
           if (isStopped) return;
           yield convert(notice);

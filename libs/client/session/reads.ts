@@ -6,7 +6,7 @@ import type { StrongInput } from './guard.js';
 import type { SessionContext } from './session-context.js';
 
 /** `Atoll-Consistency`: docs/reference/consistency.md explains the levels. */
-type Consistency = 'eventual' | 'session' | 'causal' | 'quorum' | 'strong' | `bounded;max=${string}`;
+export type Consistency = 'eventual' | 'session' | 'causal' | 'quorum' | 'strong' | `bounded;max=${string}`;
 
 export interface ReadOptions<Level extends Consistency = Consistency> {
   /**

@@ -6,6 +6,15 @@ import { newMutationId, RequestIds, type RepeatableRequest } from '../mutation-i
 import type { AcksOptions, RegionClient } from '../region-client.js';
 import { classifyFailure } from '../retry.js';
 import { SessionTokens } from './session-tokens.js';
+import type { SharedFeeds } from './shared-feeds.js';
+
+/** What all sessions of one client share. */
+export interface ClientContext {
+  readonly failover: Failover;
+  readonly feeds: SharedFeeds;
+  /** A live list runs its query again after this time without a notice: a region can compute values again without an event. */
+  readonly refreshMillis: number;
+}
 
 export interface SessionOptions {
   /** `token` of a session that this one continues, for example from an HTTP header. */
@@ -32,14 +41,17 @@ const catchUpMillis = 500;
 
 /** What the calls of one session share. */
 export class SessionContext {
+  readonly failover: Failover;
   readonly tokens: SessionTokens;
   private readonly ids: RequestIds | undefined;
   private readonly steps = new Map<string, number>();
+  private combining: Promise<unknown> | undefined;
 
   constructor(
-    readonly failover: Failover,
+    readonly client: ClientContext,
     { token, request }: SessionOptions,
   ) {
+    this.failover = client.failover;
     this.tokens = new SessionTokens(token);
     this.ids = request && RequestIds.of(request);
   }
@@ -124,14 +136,18 @@ export class SessionContext {
     }
   }
 
-  /** After many requests at the same time: lets a region join their tokens into one. */
-  private async combineTokens(type: string): Promise<void> {
-    const sent = this.tokens.current;
-    if (sent === undefined) return;
-    const { session } = await this.failover.call((region, signal) =>
-      region.readMany(type, ['-'], { session: sent, consistency: 'eventual', signal }),
+  /** After many requests at the same time: lets a region join their tokens, as many per request as its headers can carry. */
+  private combineTokens(type: string): Promise<unknown> {
+    const combine = async (sent: string): Promise<void> => {
+      const { session } = await this.failover.call((region, signal) =>
+        region.readMany(type, ['-'], { session: sent, consistency: 'eventual', signal }),
+      );
+      this.tokens.received(sent, session);
+    };
+    this.combining ??= Promise.all(this.tokens.groups.map(combine)).finally(
+      () => (this.combining = undefined),
     );
-    this.tokens.received(sent, session);
+    return this.combining;
   }
 }
 

@@ -24,10 +24,7 @@ export class SessionTokens {
 
   /** The tokens to send with the next request. */
   get current(): string | undefined {
-    if (this.aside.size > 0 && performance.now() - this.asideSinceMillis > asideMillis) {
-      this.tokens = new Set([...this.aside, ...this.tokens]);
-      this.aside = new Set();
-    }
+    if (this.aside.size > 0 && performance.now() - this.asideSinceMillis > asideMillis) this.takeBack();
     return joined([...this.tokens]);
   }
 
@@ -37,6 +34,15 @@ export class SessionTokens {
 
   get hasTooMany(): boolean {
     return this.tokens.size > tokensMax;
+  }
+
+  /** The tokens of `current`, in groups that one request can carry. */
+  get groups(): readonly string[] {
+    const parts = partsOf(this.current);
+    const length = Math.ceil(parts.length / tokensMax);
+    return Array.from({ length }, (_, place) =>
+      parts.slice(place * tokensMax, (place + 1) * tokensMax).join(),
+    );
   }
 
   /** @param sent the tokens that the request was sent with */
@@ -51,6 +57,12 @@ export class SessionTokens {
     for (const part of parts) this.tokens.delete(part);
     this.aside = new Set([...this.aside, ...parts]);
     this.asideSinceMillis = performance.now();
+  }
+
+  /** The next request has the tokens again that were set aside. */
+  takeBack(): void {
+    this.tokens = new Set([...this.aside, ...this.tokens]);
+    this.aside = new Set();
   }
 }
 

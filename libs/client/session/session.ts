@@ -1,5 +1,4 @@
 import type { Atoll, EntityDeclaration, OperationOf } from '@atoll/schema';
-import type { Failover } from '../failover.js';
 import { batch, type BatchOutcome } from './batch.js';
 import {
   transact,
@@ -11,7 +10,7 @@ import {
 } from './changes.js';
 import { Entities, type EntityApi, type GuardedEntityApi } from './entities.js';
 import type { Inputs } from './guard.js';
-import { SessionContext, type SessionOptions } from './session-context.js';
+import { SessionContext, type ClientContext, type SessionOptions } from './session-context.js';
 import { takeUnits, type Units } from './take-units.js';
 import {
   withReservation,
@@ -137,8 +136,8 @@ export function guard<D>(session: Session<D>): GuardedSession<D> {
   return session as unknown as GuardedSession<D>;
 }
 
-export function createSession<D>(failover: Failover, options: SessionOptions = {}): Session<D> {
-  const context = new SessionContext(failover, options);
+export function createSession<D>(client: ClientContext, options: SessionOptions = {}): Session<D> {
+  const context = new SessionContext(client, options);
   const members: SessionMembers<Atoll, never> = {
     get token() {
       return context.tokens.all;

@@ -1,0 +1,263 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
+import type * as api from '@atoll/api/types.js';
+import { AtollError } from '../errors.js';
+import type { CallOptions, RegionClient } from '../region-client.js';
+import { mayMatch } from './may-match.js';
+import { entitiesOf, sendQuery, type AnySelection } from './queries.js';
+import type { EntityPage, Source } from './reads.js';
+import { SessionContext } from './session-context.js';
+import type { FeedListener } from './shared-feeds.js';
+
+/** The result of a query at one moment. */
+export interface ListSnapshot<E> extends Source {
+  readonly entities: EntityPage<E>['entities'];
+  /** True if further entities follow these. */
+  readonly hasMore: boolean;
+  /** A session with this as its `token` reads nothing that is older than this list. */
+  readonly position: string;
+}
+
+/** Yields the result of a query, and again whenever it differs. A reader that is slow gets only the latest one. */
+export interface LiveList<E> extends AsyncIterableIterator<ListSnapshot<E>> {
+  /**
+   * Raises the limit, to at most 1 000.
+   *
+   * @param count default: the first limit
+   * @throws AtollError `invalid_request` if `count` is not a whole number from 1 to 1 000
+   */
+  loadMore(count?: number): void;
+  /** Ends the list, also while a reader waits. `for await` calls it when the loop is left. */
+  return(): Promise<IteratorResult<ListSnapshot<E>>>;
+}
+
+/** From the start of one query of a list to the next: five a second. */
+const queryIntervalMillis = 200;
+/** A list that is syncing asks so often whether its region has caught up. Changes of other types send it no notice. */
+const syncingRefreshMillis = 2_000;
+/** Wait in the region, of all queries but the first. Many lists that wait would hold all connections of the client. */
+const waitMillisMax = 50;
+/** With notices for more entities during one query, the list keeps no further ids, and runs the query again. */
+const noticedIdsMax = 10_000;
+/** Ends a query whose result is not needed any more. */
+const cancelled = new Error('the query was cancelled');
+
+interface RunningQuery {
+  readonly cancel: AbortController;
+  readonly noticedIds: Set<string>;
+}
+
+/**
+ * A notice only says that the query has to run again. The query runs while a reader waits, so nothing piles up for a slow one.
+ *
+ * ```
+ *                   the feed opens                 a reader waits, and the interval has passed
+ *   without a feed ───────────────▶ outdated ───────────────────────────────────────────────────▶ current
+ *                                            ◀───────────────────────────────────────────────────
+ *                                             a notice concerns the list; the feed opens again;
+ *                                             `loadMore`; the query fails; the refresh is due
+ * ```
+ */
+export class FollowedQuery<E> implements LiveList<E> {
+  /** Lists add a token with each query. In one session, all lists would send the tokens of all others. */
+  private readonly context: SessionContext;
+  private readonly snapshots = this.run();
+  private readonly firstLimit: number;
+  private limit: number;
+  /** The token of `parent` that `context` has got last. */
+  private parentToken: string | undefined;
+  private orderBy: string | undefined;
+  /** Of the feed. */
+  private region: RegionClient | undefined;
+  private isOutdated = true;
+  private startedMillis = -Infinity;
+  private running: RunningQuery | undefined;
+  /** Of the last result, including the entity behind the limit: without it, `hasMore` may change. */
+  private ids: ReadonlySet<string> = new Set();
+  private shown: ListSnapshot<E> | undefined;
+  private ended: { readonly error: unknown } | undefined;
+  private wake = (): void => undefined;
+
+  /** @throws AtollError `invalid_request` for a wrong limit */
+  constructor(
+    private readonly parent: SessionContext,
+    private readonly type: string,
+    private readonly query: AnySelection & { readonly index: string },
+  ) {
+    this.context = new SessionContext(parent.client, {});
+    this.firstLimit = this.limit = checkedCount('limit', query.limit ?? pageSizeDefault);
+  }
+
+  next(): Promise<IteratorResult<ListSnapshot<E>>> {
+    return this.snapshots.next();
+  }
+
+  return(): Promise<IteratorResult<ListSnapshot<E>>> {
+    this.end();
+    return this.snapshots.return(undefined);
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  loadMore(count = this.firstLimit): void {
+    const limit = Math.min(pageSizeMax, this.limit + checkedCount('count', count));
+    if (limit === this.limit) return;
+    this.limit = limit;
+    this.outdate();
+  }
+
+  private async *run(): AsyncGenerator<ListSnapshot<E>> {
+    const leaveFeed = this.parent.client.feeds.listen(this.type, this.listener());
+    try {
+      for (let region = await this.nextTurn(); region !== undefined; region = await this.nextTurn()) {
+        const snapshot = await this.read(region);
+        if (snapshot === undefined || this.ended || (this.shown && isSame(snapshot, this.shown))) continue;
+        this.shown = snapshot;
+        yield snapshot;
+      }
+    } finally {
+      leaveFeed();
+    }
+  }
+
+  private listener(): FeedListener {
+    return {
+      onOpen: (region) => {
+        this.region = region;
+        this.running?.cancel.abort(cancelled);
+        this.outdate();
+      },
+      onNotice: ({ id, value }) => {
+        if (this.isOutdated) return;
+        const noticedCount = this.running?.noticedIds.add(id).size ?? 0;
+        const isConcerned = this.ids.has(id) || (value !== null && mayMatch(value, this.query, this.orderBy));
+        if (isConcerned || noticedCount > noticedIdsMax) this.outdate();
+      },
+      onEnd: (error) => this.end(error),
+    };
+  }
+
+  private outdate(): void {
+    this.isOutdated = true;
+    this.wake();
+  }
+
+  private end(error?: unknown): void {
+    this.ended ??= { error };
+    this.running?.cancel.abort(cancelled);
+    this.wake();
+  }
+
+  /** Waits until the next query is due, and returns the region to ask; `undefined` if the list has ended. */
+  private async nextTurn(): Promise<RegionClient | undefined> {
+    while (!this.ended) {
+      const leftMillis = this.millisLeftOf(this.pauseMillis);
+      if (this.region !== undefined && leftMillis === 0) return this.region;
+      let timer: NodeJS.Timeout | undefined;
+      await new Promise<void>((resolve) => {
+        this.wake = resolve;
+        if (leftMillis > 0) timer = setTimeout(resolve, leftMillis);
+      });
+      clearTimeout(timer);
+    }
+    if (this.ended.error !== undefined) throw this.ended.error;
+    return undefined;
+  }
+
+  /** The rest of a pause that began with the last request. */
+  private millisLeftOf(pauseMillis: number): number {
+    return Math.max(0, this.startedMillis + pauseMillis - performance.now());
+  }
+
+  private get pauseMillis(): number {
+    if (this.isOutdated) return queryIntervalMillis;
+    const { refreshMillis } = this.parent.client;
+    return this.shown?.syncing === true ? Math.min(syncingRefreshMillis, refreshMillis) : refreshMillis;
+  }
+
+  /** `undefined` if the query has to be repeated. @throws AtollError that is not retryable */
+  private async read({ region: onlyRegion }: RegionClient): Promise<ListSnapshot<E> | undefined> {
+    const { context, type, limit } = this;
+    const running: RunningQuery = { cancel: new AbortController(), noticedIds: new Set() };
+    this.running = running;
+    if (!this.isOutdated) context.tokens.takeBack();
+    this.isOutdated = false;
+    const parentToken = this.parent.tokens.all;
+    if (parentToken !== this.parentToken) context.tokens.received(undefined, parentToken);
+    this.parentToken = parentToken;
+    try {
+      const { result, syncing } = await context.send(type, { onlyRegion }, (region, call) =>
+        this.request(region, call, Math.min(pageSizeMax, limit + 1), running.cancel.signal),
+      );
+      this.ids = new Set(result.entities.map(({ id }) => id));
+      // The result may be older than such a notice.
+      if (result.entities.some(({ id }) => running.noticedIds.has(id))) this.isOutdated = true;
+      return {
+        entities: entitiesOf<E>(result, syncing).slice(0, limit),
+        hasMore: result.entities.length > limit || result.next !== null,
+        position: context.tokens.all ?? result.session,
+        region: result.region,
+        syncing,
+      };
+    } catch (error) {
+      if (!canContinueAfter(error)) throw error;
+      this.isOutdated = true;
+      return undefined;
+    } finally {
+      this.running = undefined;
+    }
+  }
+
+  /**
+   * One attempt. Those that the session repeats keep the interval too.
+   *
+   * @throws `cancelled` after `cancel`: `NoResponse` would count as a failure of the region
+   */
+  private async request(
+    region: RegionClient,
+    call: CallOptions,
+    limit: number,
+    cancel: AbortSignal,
+  ): Promise<api.QueryPage> {
+    const { type, query } = this;
+    const signal = AbortSignal.any([cancel, ...(call.signal ? [call.signal] : [])]);
+    try {
+      cancel.throwIfAborted();
+      const maxWaitMillis = this.startedMillis === -Infinity ? call.maxWaitMillis : waitMillisMax;
+      while (this.millisLeftOf(queryIntervalMillis) > 0) await sleep(this.millisLeftOf(queryIntervalMillis));
+      this.startedMillis = performance.now();
+      if (query.range !== undefined && this.orderBy === undefined) {
+        const described = (await region.types({ signal })).find(({ name }) => name === type);
+        this.orderBy = described?.indexes[query.index]?.orderBy ?? undefined;
+      }
+      return await sendQuery(region, type, { ...query, limit }, { ...call, maxWaitMillis, signal });
+    } catch (error) {
+      throw cancel.aborted ? cancelled : error;
+    }
+  }
+}
+
+/** After `session_lost_writes`, the list continues without them. The session that it came from still gets that error. */
+function canContinueAfter(error: unknown): boolean {
+  if (error === cancelled) return true;
+  return error instanceof AtollError && (error.retryable || error.code === 'session_lost_writes');
+}
+
+/** The region and the position do not count. */
+function isSame<E>(a: ListSnapshot<E>, b: ListSnapshot<E>): boolean {
+  const contentOf = ({ entities, hasMore, syncing }: ListSnapshot<E>) => ({
+    entities: entities.map(({ id, value, version, conflicts }) => ({ id, value, version, conflicts })),
+    hasMore,
+    syncing,
+  });
+  return isDeepStrictEqual(contentOf(a), contentOf(b));
+}
+
+function checkedCount(name: string, count: number): number {
+  if (Number.isInteger(count) && count >= 1 && count <= pageSizeMax) return count;
+  const detail = `${name} of a live list must be a whole number from 1 to ${pageSizeMax}, not ${count}`;
+  throw new AtollError('invalid_request', detail, { retryable: false });
+}

@@ -1,0 +1,80 @@
+import type * as api from '@atoll/api/types.js';
+import type { IndexFields, IndexRange, IndexWhere } from '@atoll/schema';
+import { AtollError } from '../errors.js';
+import type { CallOptions, RegionClient } from '../region-client.js';
+import { readOf, type Consistency, type EntityPage, type PageOptions, type ReadOptions } from './reads.js';
+import type { SessionContext } from './session-context.js';
+
+/** Which entities of the index `I` are wanted, and in which order. `E` is the declaration of their type. */
+export type Selection<E, I> = ([IndexFields<E, I>] extends [never]
+  ? { readonly where?: IndexWhere<E, I> }
+  : {
+      /** A value, or `null`, for each field in `by` of the index. For a set: one element. */
+      readonly where: IndexWhere<E, I>;
+    }) & {
+  /** Bounds for the field `orderBy` of the index. */
+  readonly range?: IndexRange<E, I> | undefined;
+  /** By the field `orderBy`, and then by id. Default: `asc`. */
+  readonly order?: 'asc' | 'desc' | undefined;
+} & Pick<PageOptions, 'limit'>;
+
+export interface QueryOptions<Counts extends boolean = boolean>
+  extends ReadOptions<Exclude<Consistency, 'strong'>>, Pick<PageOptions, 'after'> {
+  /** Also count the entities of all pages. */
+  readonly count?: Counts;
+}
+
+/** The arguments after the name of an index. An index without `by` needs none. */
+export type QueryArguments<E, I, More = unknown> = [IndexFields<E, I>] extends [never]
+  ? [query?: Selection<E, I> & More]
+  : [query: Selection<E, I> & More];
+
+/** `Selection` of any index. */
+export type AnySelection = Pick<api.EntityQuery, 'where' | 'range' | 'order' | 'limit'>;
+
+export interface QueryPage<E, Counts extends boolean = boolean> extends EntityPage<E> {
+  /** With `count: true`: the entities of all pages. 10 000 means at least so many. */
+  readonly count: Counts extends true ? number : undefined;
+}
+
+export async function queryIndex<E>(
+  context: SessionContext,
+  { type, index }: { readonly type: string; readonly index: string },
+  { consistency, maxWaitMillis, after, ...query }: AnySelection & QueryOptions,
+): Promise<QueryPage<E>> {
+  const { result, syncing } = await context.send(type, { consistency, maxWaitMillis }, (region, call) =>
+    sendQuery(region, type, { ...query, index, after: after ?? undefined }, call),
+  );
+  const { next, count, region } = result;
+  return { entities: entitiesOf<E>(result, syncing), next, count, region, syncing };
+}
+
+/**
+ * The token of a page can cover a quarantined event that the page did not show. Without a level, the next query then answers with
+ * `syncing`. Otherwise one such event would end all queries of its type after their first page.
+ */
+export async function sendQuery(
+  region: RegionClient,
+  type: string,
+  query: api.EntityQuery,
+  call: CallOptions,
+): Promise<api.QueryPage> {
+  try {
+    return await region.query(type, query, call);
+  } catch (error) {
+    const isQuarantined = error instanceof AtollError && error.code === 'entity_quarantined';
+    if (!isQuarantined || call.consistency !== undefined) throw error;
+    throw new AtollError('not_caught_up', error.message, {
+      retryable: true,
+      region: region.region,
+      cause: error,
+    });
+  }
+}
+
+export function entitiesOf<E>(
+  { entities, region }: api.QueryPage,
+  syncing: boolean,
+): EntityPage<E>['entities'] {
+  return entities.map((entity) => readOf<E>(entity, { region, syncing })) as EntityPage<E>['entities'];
+}

@@ -1,0 +1,163 @@
+import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
+import { z } from 'zod';
+import { RequestRefused, type Session } from '@atoll/client';
+import { addWinsSet, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { useTwoRegions } from './two-regions.js';
+
+const declaration = defineAtoll({
+  entities: {
+    order: entity({
+      fields: {
+        customer: lastWriterWins(z.string()),
+        placedAt: lastWriterWins(z.string()),
+        cents: counter(),
+        tags: addWinsSet(z.int()),
+      },
+      indexes: {
+        byCustomer: { by: ['customer'], orderBy: 'placedAt' },
+        byTag: { by: ['tags'] },
+        largest: { orderBy: 'cents' },
+      },
+    }),
+    note: entity({ fields: { text: lastWriterWins(z.string()) } }),
+  },
+});
+type Shopper = Session<typeof declaration>;
+
+const { servers, doors, client, regionOf } = useTwoRegions(declaration);
+/** A slow response on a busy machine must not cause a failover. */
+const near = (region: 'us' | 'eu') => client(region, { connectMillis: 30_000 });
+
+const place = (session: Shopper, id: string, customer: string, placedAt = '2026-01') =>
+  session.order.change(id, [
+    { field: 'customer', op: 'set', value: customer },
+    { field: 'placedAt', op: 'set', value: placedAt },
+  ]);
+const idsOf = ({ entities }: { readonly entities: readonly { readonly id: string }[] }) =>
+  entities.map(({ id }) => id);
+
+describe('a query of a session', { timeout: 60_000 }, () => {
+  it('finds the writes of the session, with a range, a count, and pages from both regions', async () => {
+    const writer = near('us').session();
+    for (const month of [1, 2, 3, 4]) await place(writer, `a${month}`, 'ann', `2026-0${month}`);
+    await place(writer, 'b', 'bob', '2026-03');
+    const query = { where: { customer: 'ann' }, range: { gte: '2026-02' }, order: 'desc', limit: 2 } as const;
+    const reader = near('eu').session({ token: writer.token });
+    const first = await reader.order.query('byCustomer', { ...query, count: true, after: null });
+    expect(first).toMatchObject({ count: 3, region: 'eu', syncing: false });
+    expect(first.entities.map(({ value }) => value.placedAt)).toEqual(['2026-04', '2026-03']);
+    const second = await writer.order.query('byCustomer', { ...query, after: first.next });
+    expect(second).toMatchObject({ entities: [{ id: 'a2' }], next: null, count: undefined, region: 'us' });
+  });
+
+  it('does not show a removed entity again in a region that is behind, unless it says so', async () => {
+    const writer = near('us').session();
+    await place(writer, 'c', 'cat');
+    const query = { where: { customer: 'cat' } };
+    await near('eu').session({ token: writer.token }).order.query('byCustomer', query);
+    servers.cut();
+    await writer.order.delete('c');
+    const reader = near('us').session();
+    expect(idsOf(await reader.order.query('byCustomer', query))).toEqual([]);
+    await doors.us.close();
+    const strict = reader.order.query('byCustomer', { ...query, consistency: 'session', maxWaitMillis: 1 });
+    await expect(strict).rejects.toMatchObject({ code: 'not_caught_up' });
+    const behind = await reader.order.query('byCustomer', query);
+    expect(behind).toMatchObject({ entities: [{ id: 'c' }], syncing: true, region: 'eu' });
+  });
+
+  it('asks the next region while the nearest builds the index, and sends it other calls', async () => {
+    const session = near('us').session();
+    await place(session, 'd', 'dan');
+    await near('eu').session({ token: session.token }).order.read('d');
+    onTestFinished(servers.holdIndexes('us'));
+    const query = { where: { customer: 'dan' }, consistency: 'session', maxWaitMillis: 1 } as const;
+    expect(await session.order.query('byCustomer', query)).toMatchObject({
+      entities: [{ id: 'd' }],
+      region: 'eu',
+    });
+    expect(await session.order.read('d')).toMatchObject({ region: 'us' });
+  });
+
+  it('is syncing if its token covers a quarantined event, unless it names a level', async () => {
+    const atoll = near('us');
+    const us = regionOf(atoll, 'us');
+    const { query } = us;
+    const problem = { status: 423, code: 'entity_quarantined', title: '', detail: '', retryable: false };
+    const quarantined = new RequestRefused({ ...problem, requestId: '', region: 'us', errors: [] });
+    us.query = (type, body, call) => (call?.session ? Promise.reject(quarantined) : query(type, body, call));
+    const { order } = atoll.session();
+    await order.query('largest');
+    await expect(order.query('largest', { consistency: 'session' })).rejects.toBe(quarantined);
+    expect(await order.query('largest')).toMatchObject({ syncing: true });
+    expect((await order.followQuery('largest').next()).value).toMatchObject({ syncing: true });
+  });
+
+  it('continues with more tokens than one request can carry', async () => {
+    const atoll = near('us');
+    const tokens: (string | undefined)[] = [];
+    for (let orders = 0; orders < 40; orders += 1) {
+      const writer = atoll.session();
+      await place(writer, `e${orders}`, 'eve');
+      tokens.push(writer.token, await atoll.barrier());
+    }
+    const us = regionOf(atoll, 'us');
+    const { readMany } = us;
+    const carried: number[] = [];
+    us.readMany = (type, ids, call) => {
+      carried.push(call?.session?.split(',').length ?? 0);
+      return readMany(type, ids, call);
+    };
+    const session = atoll.session({ token: tokens.join() });
+    const ask = () => session.order.query('byCustomer', { where: { customer: 'eve' }, count: true });
+    expect((await Promise.all([ask(), ask()])).map(({ count }) => count)).toEqual([40, 40]);
+    expect(Math.max(...carried)).toBe(16);
+    expect(carried).toHaveLength(Math.ceil(new Set(tokens).size / 16));
+  });
+
+  it('is refused by the compiler, and by the region, if it does not fit the declaration', async () => {
+    const { order, note } = near('us').session();
+    const codeOf = (call: Promise<unknown>) => call.catch((error: RequestRefused) => error.code);
+    const refused = [
+      // @ts-expect-error an unknown index
+      order.query('byCostumer', { where: { customer: 'ann' } }),
+      // @ts-expect-error a type without indexes
+      note.query('byText'),
+      // @ts-expect-error no `where`
+      order.query('byCustomer'),
+      // @ts-expect-error a missing field
+      order.query('byCustomer', { where: {} }),
+      // @ts-expect-error a field that the index does not have
+      order.query('byCustomer', { where: { customer: 'ann', cents: 1 } }),
+      // @ts-expect-error an index without `orderBy`
+      order.query('byTag', { where: { tags: 1 }, range: { gt: 1 } }),
+      // @ts-expect-error a value of the wrong type
+      order.query('byCustomer', { where: { customer: 17 } }),
+      // @ts-expect-error a set is found by one element
+      order.query('byTag', { where: { tags: [1] } }),
+      // @ts-expect-error a bound of the wrong type
+      order.query('largest', { range: { gt: '5' } }),
+      // @ts-expect-error queries have no such level
+      order.query('largest', { consistency: 'strong' }),
+      // @ts-expect-error an unknown index
+      order.followQuery('byCostumer', { where: { customer: 'ann' } }).next(),
+      // @ts-expect-error a missing field
+      order.followQuery('byCustomer', { where: {} }).next(),
+      // @ts-expect-error a value of the wrong type
+      order.followQuery('byCustomer', { where: { customer: 17 } }).next(),
+    ];
+    expect(await Promise.all(refused.map(codeOf))).toEqual([
+      ...Array<string>(2).fill('unknown_index'),
+      ...Array<string>(4).fill('invalid_request'),
+      ...Array<string>(3).fill('invalid_value'),
+      'level_not_available',
+      'unknown_index',
+      'invalid_request',
+      'invalid_value',
+    ]);
+    expectTypeOf((await order.query('largest')).count).toEqualTypeOf<undefined>();
+    const counted = await order.query('byCustomer', { where: { customer: null }, count: true });
+    expectTypeOf(counted.count).toEqualTypeOf<number>();
+    expectTypeOf(counted.entities).items.toHaveProperty('value').toHaveProperty('cents').toBeNumber();
+  });
+});
