@@ -9,6 +9,7 @@ import { addEscrowCommands } from './commands/escrow.js';
 import { addHandoverCommand } from './commands/handover.js';
 import type { Invocation } from './commands/invocation.js';
 import { addLinkCommands } from './commands/link.js';
+import { addQueryCommand } from './commands/query.js';
 import { addRegionCommands } from './commands/region.js';
 import { addStatusCommand } from './commands/status.js';
 import { addTraceCommand } from './commands/trace.js';
@@ -66,6 +67,7 @@ export function buildProgram(context: ProgramContext, options: ProgramOptions = 
   addConsoleCommand(program, invocation);
   addEntityCommands(program, invocation);
   addTransferCommands(program, invocation);
+  addQueryCommand(program, invocation);
   addConflictCommands(program, invocation);
   addHandoverCommand(program, invocation);
   addRegionCommands(program, invocation);

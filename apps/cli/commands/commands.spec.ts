@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import { boundedCounter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
+import { z } from 'zod';
+import { boundedCounter, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
@@ -12,6 +13,13 @@ const types = defineAtoll({
     cart: entity({ fields: { coupon: lastWriterWins(), slot: multiValue() } }),
     payment: entity({ fields: { state: lastWriterWins() }, consistency: 'strong' }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
+    order: entity({
+      fields: { customer: lastWriterWins(z.string()), year: lastWriterWins(z.string()), cents: counter() },
+      indexes: {
+        byCustomer: { by: ['customer'], orderBy: 'year' },
+        byCents: { by: ['cents'] },
+      },
+    }),
   },
 });
 
@@ -166,6 +174,50 @@ describe('atoll get --everywhere', () => {
     const { code, out } = await atoll(['get', 'cart', 'seen', '--everywhere'], [endpoints[0]!, mars]);
     expect(code).toBe(3);
     expect(out).toMatch(/^us: version [^]*"coupon": "A"[^]*^mars: unreachable; mars at http:/m);
+  });
+});
+
+describe('atoll query', () => {
+  const query = (line: string) => atoll(['query', ...line.split(' ')]);
+  beforeAll(async () => {
+    for (const year of ['2024', '2025', '2026'])
+      await atoll(['change', 'order', `o${year}`, '--set', 'customer=17', `year=${year}`]);
+    await atoll(['change', 'order', 'guest', '--increment', 'cents=5']);
+  });
+
+  it('prints a page with a column per field, the count, and how to get the next page', async () => {
+    const line = 'order byCustomer --where customer=17 --gte 2025 --desc --limit 1';
+    const { code, out } = await query(`${line} --count`);
+    expect([code, out]).toEqual([
+      0,
+      expect.stringMatching(/^id +(\w+ *){3}\no2026 .*"2026".*\n2 in all pages\n/),
+    ]);
+    const [, after] = /^next page: --after (\S+)$/m.exec(out) ?? [];
+    const page = await json('query', ...`${line} --after ${after}`.split(' '));
+    expect(page).toMatchObject({ entities: [{ id: 'o2025', value: { customer: '17' } }], next: null });
+  });
+
+  it.each([
+    ['order byCustomer --where customer=null', /^guest /m],
+    ['order byCustomer --where customer="null"', /^us: no entities\n$/],
+    ['order byCents --where cents=5', /^guest /m],
+  ])('reads values as their fields declare: %s', async (line, printed) => {
+    expect(await query(line)).toMatchObject({ code: 0, out: expect.stringMatching(printed) });
+  });
+
+  it.each([
+    ['orders byCustomer', 'unknown_type'],
+    ['order byCostumer', 'Its indexes are byCustomer, byCents'],
+    ['order byCustomer', 'exactly these fields: customer'],
+    ['order byCustomer --where client=17', 'exactly these fields: customer'],
+    ['order byCustomer --where customer', 'expected --where field=value'],
+    ['order byCustomer --where customer=1 customer=2', 'names customer twice'],
+    ['order byCents --where cents=five', "'cents' needs a number"],
+    ['order byCents --where cents=5 --lt 9', 'no orderBy'],
+    ['order byCents --where cents=5 --limit 1001', 'limit'],
+    ['order byCents --where cents=5 --after nonsense', 'after'],
+  ])('explains what is wrong with: %s', async (line, message) => {
+    expect(await query(line)).toMatchObject({ code: 2, out: '', err: expect.stringContaining(message) });
   });
 });
 

@@ -39,7 +39,7 @@ interface HistoryFlags extends EndpointFlags {
   readonly after?: string;
 }
 
-const sessionOption = [
+export const sessionOption = [
   '--session <token>',
   'wait until the region has everything that this session has seen',
 ] as const;
@@ -48,7 +48,7 @@ const acksOption = [
   'other regions that must store the write before the command returns: local, 1, majority or all',
 ] as const;
 
-const maxWaitOption = [
+export const maxWaitOption = [
   '--max-wait <millis>',
   'how long the region may wait to fulfil these options',
   readCount,

@@ -103,7 +103,7 @@ function readPair(text: string): { readonly place: Place; readonly value: string
  * The value for a register or a set. Text that is not JSON is a string, and so is JSON in quotes. Any other JSON is a string
  * if the field is declared to hold text: `--set title=2024`.
  */
-async function readValue(text: string, place: Place, describeType: DescribeType): Promise<Json> {
+export async function readValue(text: string, place: Place, describeType: DescribeType): Promise<Json> {
   const json = readJson(text);
   if (json === undefined || typeof json === 'string') return json ?? text;
   const accepted = acceptedScalars(place, await describeType());

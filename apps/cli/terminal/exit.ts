@@ -64,6 +64,7 @@ function exitCodeOfProblem({ code, retryable }: RequestRefused): ExitCode {
     case 'invalid_request':
     case 'unknown_type':
     case 'unknown_field':
+    case 'unknown_index':
     case 'unknown_operation':
     case 'invalid_value':
     case 'out_of_range':
