@@ -17,9 +17,12 @@ export default defineAtoll({
     order: entity({
       consistency: 'strong',
       fields: {
+        customer: lastWriterWins(z.string()),
+        placedAt: lastWriterWins(z.iso.datetime()),
         lines: lastWriterWins(z.record(z.string(), z.int())),
         status: orderedStatus(['created', 'paid', 'sent', 'refunded']),
       },
+      indexes: { byCustomer: { by: ['customer'], orderBy: 'placedAt' } },
     }),
   },
 });

@@ -1,4 +1,4 @@
-import { Body, ConflictException, Controller, Get, Headers, Param, Post, Sse } from '@nestjs/common';
+import { Body, ConflictException, Controller, Get, Headers, Param, Post, Query, Sse } from '@nestjs/common';
 import type { AtollClient, Session } from '@atoll/client';
 import { AtollSession, InjectAtoll, sse } from '@atoll/nestjs';
 import type declaration from '../atoll.config';
@@ -8,6 +8,13 @@ type Shop = typeof declaration;
 interface Line {
   readonly sku: string;
   readonly quantity: number;
+}
+
+interface Checkout {
+  /** Absent for a guest. */
+  readonly customer?: string;
+  /** For example `2026-05-01T09:30:00.000Z`. The caller sends it, because a repeated request must write the same values. */
+  readonly placedAt?: string;
 }
 
 @Controller()
@@ -35,17 +42,31 @@ export class ShopController {
    * their units back. After a 503 or 504 the units stay taken, so the caller repeats the request with the same key.
    */
   @Post('carts/:id/checkout')
-  async checkout(@Param('id') id: string, @AtollSession() shopper: Session<Shop>) {
+  async checkout(@Param('id') id: string, @AtollSession() shopper: Session<Shop>, @Body() body?: Checkout) {
     const cart = (await shopper.cart.read(id)).value?.lines ?? {};
     const lines = Object.fromEntries(Object.entries(cart).filter(([, quantity]) => quantity > 0));
     if (Object.keys(lines).length === 0) throw new ConflictException('The cart is empty.');
     const units = Object.entries(lines).map(([sku, by]) => ({ type: 'stock', id: sku, field: 'units', by }));
     return shopper.take(`order ${id}`, units, () =>
       shopper.order.create(id, [
+        { field: 'customer', op: 'set', value: body?.customer ?? null },
+        { field: 'placedAt', op: 'set', value: body?.placedAt ?? null },
         { field: 'lines', op: 'set', value: lines },
         { field: 'status', op: 'advance', to: 'paid' },
       ]),
     );
+  }
+
+  /** Newest first. `after` is the `next` of the previous page. */
+  @Get('customers/:customer/orders')
+  async orders(
+    @Param('customer') customer: string,
+    @AtollSession() shopper: Session<Shop>,
+    @Query('after') after?: string,
+  ) {
+    const query = { where: { customer }, order: 'desc', limit: 20, after } as const;
+    const { entities, next, syncing } = await shopper.order.query('byCustomer', query);
+    return { orders: entities.map(({ id, value }) => ({ id, ...value })), next, syncing };
   }
 
   /** Of several clerks who refund one order, only the one whose change is the first gives the units back. */

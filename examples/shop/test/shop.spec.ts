@@ -94,6 +94,32 @@ test('a cart that is checked out twice is sold once, and its order is refunded o
   expect(await post('us', '/orders/unknown/refund')).toBe(412);
 });
 
+test('a customer finds the own orders, newest first, also in the other region', async () => {
+  await atoll.in.eu.stock.change('tin', { field: 'units', op: 'increment', by: 10 });
+  const checkouts = [
+    ['61', { customer: 'c17', placedAt: '2026-05-02T00:00:00.000Z' }],
+    ['62', { customer: 'c18', placedAt: '2026-05-03T00:00:00.000Z' }],
+    ['63', { customer: 'c17', placedAt: '2026-05-01T00:00:00.000Z' }],
+  ] as const;
+  for (const [cart] of checkouts) await add('eu', cart, 'tin', 1);
+  await atoll.converged();
+  let session = '';
+  for (const [cart, body] of checkouts) {
+    const response = await fetch(`${await services.get('eu')?.getUrl()}/carts/${cart}/checkout`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', 'atoll-session': session },
+      body: JSON.stringify(body),
+    });
+    expect(response.status).toBe(201);
+    session = response.headers.get('atoll-session') ?? '';
+  }
+  const url = `${await services.get('us')?.getUrl()}/customers/c17/orders`;
+  expect(await (await fetch(url, { headers: { 'atoll-session': session } })).json()).toMatchObject({
+    orders: [{ id: '61', status: 'paid', lines: { tin: 1 } }, { id: '63' }],
+    next: null,
+  });
+});
+
 test('a line without a number is refused', async () => {
   expect(await add('eu', '44', 'tea', 'two' as never)).toBe(422);
 });
