@@ -27,7 +27,7 @@ type Card = (typeof declaration)['entities']['card'];
 type Person = Session<typeof declaration>;
 type Region = 'us' | 'eu';
 
-const { servers, doors, client, regionOf, everywhere } = useTwoRegions(declaration);
+const { servers, doors, client, regionOf } = useTwoRegions(declaration);
 const patience = { timeout: 30_000, interval: 20 };
 /** A slow response on a busy machine must not cause a failover, and no refresh may hide a missed notice. */
 const steady = { connectMillis: 30_000, refreshMillis: 3_600_000 };
@@ -359,34 +359,42 @@ describe('a live list', { timeout: 120_000 }, () => {
       ] as const);
       return random.between(1, 15) === 1 ? { ...card, delete: true as const } : { ...card, change };
     };
-    const writers = [writerIn('us'), writerIn('eu')];
-    await expect.poll(() => seen.feeds, patience).toEqual(['us']);
-    for (let stored = 0; stored < 1_000;) {
-      if (stored >= 300 && writers.length === 2) servers.cut();
-      if (stored >= 500 && writers.length === 2) {
-        writers.shift();
-        await doors.us.close();
+    let stored = 0;
+    const changeUpTo = async (total: number, ...regions: readonly Region[]): Promise<void> => {
+      const writers = regions.map(writerIn);
+      while (stored < total) {
+        // A write of siblings without `basedOn`, and a delete of a missing card, are refused.
+        const batches = writers.map((one) => one.batch(Array.from({ length: 50 }, drawChange)));
+        const outcomes = await Promise.all(batches);
+        stored += outcomes.flat().filter(({ ok }) => ok).length;
       }
-      if (stored >= 700) servers.heal();
-      // A write of siblings without `basedOn`, and a delete of a missing card, are refused.
-      const outcomes = await Promise.all(
-        writers.map((one) => one.batch(Array.from({ length: 50 }, drawChange))),
-      );
-      stored += outcomes.flat().filter(({ ok }) => ok).length;
-    }
-
-    await doors.us.open();
-    const [expected = []] = await everywhere(async ({ card }) => {
-      const pages = [];
-      for (const selection of selections) pages.push(await card.query(...selection));
-      return pages;
+    };
+    const contentOf = (list: Pick<ListSnapshot<Card>, 'entities' | 'syncing'> | undefined) => ({
+      entities: list?.entities.map(({ id, value }) => ({ id, value })),
+      syncing: list?.syncing,
     });
-    const contentOf = (list: Pick<ListSnapshot<Card>, 'entities'> | undefined) =>
-      list?.entities.map(({ id, value }) => ({ id, value }));
-    await expect
-      .poll(() => lists.map(({ all }) => contentOf(all.at(-1))), patience)
-      .toEqual(expected.map(contentOf));
-    expect(expected.filter(({ entities }) => entities.length > 0).length).toBeGreaterThan(50);
+    const expectEqualLists = async (): Promise<void> => {
+      const barriers = await Promise.all((['us', 'eu'] as const).map((one) => client(one, steady).barrier()));
+      const { card } = client('eu', steady).session({ token: barriers.join() });
+      const pages: ReturnType<typeof contentOf>[] = [];
+      for (const selection of selections) pages.push(contentOf(await card.query(...selection)));
+      await expect.poll(() => lists.map(({ all }) => contentOf(all.at(-1))), patience).toEqual(pages);
+      expect(pages.filter(({ entities = [] }) => entities.length > 0).length).toBeGreaterThan(50);
+    };
+
+    await expect.poll(() => seen.feeds, patience).toEqual(['us']);
+    await changeUpTo(400, 'us', 'eu');
+    servers.cut();
+    await changeUpTo(600, 'us', 'eu');
+    await doors.us.close();
+    await changeUpTo(800, 'eu');
+    servers.heal();
+    await doors.us.open();
+    await changeUpTo(1_000, 'us', 'eu');
+    await expectEqualLists();
+    // A list that is syncing, or has many changes, runs again anyway. So the last changes are few, and come after the others.
+    await changeUpTo(stored + 1, 'us');
+    await expectEqualLists();
     expect(seen).toMatchObject({ feeds: ['us', 'eu'], openFeeds: 1 });
   });
 });
