@@ -377,7 +377,9 @@ describe('a live list', { timeout: 120_000 }, () => {
       const barriers = await Promise.all((['us', 'eu'] as const).map((one) => client(one, steady).barrier()));
       const { card } = client('eu', steady).session({ token: barriers.join() });
       const pages: ReturnType<typeof contentOf>[] = [];
-      for (const selection of selections) pages.push(contentOf(await card.query(...selection)));
+      const waits = { consistency: 'session', maxWaitMillis: patience.timeout } as const;
+      for (const [index, query] of selections)
+        pages.push(contentOf(await card.query(index, { ...query, ...waits })));
       await expect.poll(() => lists.map(({ all }) => contentOf(all.at(-1))), patience).toEqual(pages);
       expect(pages.filter(({ entities = [] }) => entities.length > 0).length).toBeGreaterThan(50);
     };

@@ -36,6 +36,19 @@ const place = (session: Shopper, id: string, customer: string, placedAt = '2026-
 const idsOf = ({ entities }: { readonly entities: readonly { readonly id: string }[] }) =>
   entities.map(({ id }) => id);
 
+const refusal = (code: string, members: { readonly session?: string } = {}) =>
+  new RequestRefused({
+    status: 409,
+    code,
+    title: '',
+    detail: '',
+    retryable: false,
+    requestId: '',
+    region: 'us',
+    errors: [],
+    ...members,
+  });
+
 describe('a query of a session', { timeout: 60_000 }, () => {
   it('finds the writes of the session, with a range, a count, and pages from both regions', async () => {
     const writer = near('us').session();
@@ -83,8 +96,7 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     const atoll = near('us');
     const us = regionOf(atoll, 'us');
     const { query } = us;
-    const problem = { status: 423, code: 'entity_quarantined', title: '', detail: '', retryable: false };
-    const quarantined = new RequestRefused({ ...problem, requestId: '', region: 'us', errors: [] });
+    const quarantined = refusal('entity_quarantined');
     us.query = (type, body, call) => (call?.session ? Promise.reject(quarantined) : query(type, body, call));
     const { order } = atoll.session();
     await order.query('largest');
@@ -113,6 +125,18 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     expect((await Promise.all([ask(), ask()])).map(({ count }) => count)).toEqual([40, 40]);
     expect(Math.max(...carried)).toBe(16);
     expect(carried).toHaveLength(Math.ceil(new Set(tokens).size / 16));
+  });
+
+  it('reports lost writes once to a session with many tokens, while its live list continues', async () => {
+    const atoll = near('us');
+    const lost = refusal('session_lost_writes', { session: await atoll.barrier() });
+    regionOf(atoll, 'us').readMany = () => Promise.reject(lost);
+    const { order } = atoll.session({
+      token: Array.from({ length: 32 }, (_, place) => `lost-${place}`).join(),
+    });
+    expect(await order.followQuery('largest').next()).toMatchObject({ done: false });
+    await expect(order.query('largest')).rejects.toBe(lost);
+    await expect(order.query('largest')).resolves.toMatchObject({ region: 'us' });
   });
 
   it('is refused by the compiler, and by the region, if it does not fit the declaration', async () => {

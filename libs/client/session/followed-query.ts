@@ -167,7 +167,7 @@ export class FollowedQuery<E> implements LiveList<E> {
     return undefined;
   }
 
-  /** The rest of a pause that began with the last request. */
+  /** The rest of a pause that began with the last request, or with its failure. */
   private millisLeftOf(pauseMillis: number): number {
     return Math.max(0, this.startedMillis + pauseMillis - performance.now());
   }
@@ -198,13 +198,14 @@ export class FollowedQuery<E> implements LiveList<E> {
       return {
         entities: entitiesOf<E>(result, syncing).slice(0, limit),
         hasMore: result.entities.length > limit || result.next !== null,
-        position: context.tokens.all ?? result.session,
+        position: result.session,
         region: result.region,
         syncing,
       };
     } catch (error) {
       if (!canContinueAfter(error)) throw error;
       this.isOutdated = true;
+      this.startedMillis = performance.now();
       return undefined;
     } finally {
       this.running = undefined;

@@ -17,7 +17,7 @@ export function mayMatch(value: JsonObject, { where, range }: AnySelection, orde
     shapes.some((shape) => keysOf({ name, shape, missing: null }, value).some(isWanted));
   for (const [name, wanted] of Object.entries(where ?? {}))
     if (!hasKey(name, (key) => sameValue(key, wanted))) return false;
-  if (range === undefined || orderBy === undefined) return true;
+  if (!range || orderBy === undefined) return true;
   return hasKey(orderBy, (key) => {
     const holds = (bound: Bound | undefined, ...signs: readonly number[]): boolean =>
       bound === undefined || (typeof key === typeof bound && signs.includes(compare(key as Bound, bound)));

@@ -103,9 +103,7 @@ export class SessionContext {
       const result = await attempt(sent);
       return { result, syncing: this.tokens.isIncomplete };
     } catch (error) {
-      // The session continues without the writes that are lost.
-      if (error instanceof RequestRefused && error.code === 'session_lost_writes')
-        this.tokens.received(sent, error.problem.session);
+      this.forgetLostWrites(sent, error);
       if (!isNotCaughtUp(error) || sent === undefined || consistency !== undefined) throw error;
       this.tokens.setAside(sent);
       return { result: await attempt(undefined), syncing: true };
@@ -136,13 +134,24 @@ export class SessionContext {
     }
   }
 
+  /** After `session_lost_writes`, the session continues without them. */
+  private forgetLostWrites(sent: string | undefined, error: unknown): void {
+    if (error instanceof RequestRefused && error.code === 'session_lost_writes')
+      this.tokens.received(sent, error.problem.session);
+  }
+
   /** After many requests at the same time: lets a region join their tokens, as many per request as its headers can carry. */
   private combineTokens(type: string): Promise<unknown> {
     const combine = async (sent: string): Promise<void> => {
-      const { session } = await this.failover.call((region, signal) =>
-        region.readMany(type, ['-'], { session: sent, consistency: 'eventual', signal }),
-      );
-      this.tokens.received(sent, session);
+      try {
+        const { session } = await this.failover.call((region, signal) =>
+          region.readMany(type, ['-'], { session: sent, consistency: 'eventual', signal }),
+        );
+        this.tokens.received(sent, session);
+      } catch (error) {
+        this.forgetLostWrites(sent, error);
+        throw error;
+      }
     };
     this.combining ??= Promise.all(this.tokens.groups.map(combine)).finally(
       () => (this.combining = undefined),
