@@ -53,7 +53,7 @@ export function difference(
   }
   if (present === null && written.every(([, steps]) => steps.length === 0)) {
     const [field, steps] = creationOfEntity(type);
-    if (steps.length === 0) left.push({ field, reason: cannotCreate });
+    if (steps.length === 0 && left.length === 0) left.push({ field, reason: cannotCreate });
     written.push([field, steps]);
   }
   // Small fields come first. If a schema refuses one of them, nothing is stored.
@@ -83,7 +83,7 @@ const step = (operation: Operation, round = 0): Step => ({ operation, round });
 
 class UnreachableValue extends Error {}
 
-const cannotCreate = 'no operation creates it without giving it a value';
+const cannotCreate = 'it needs a value, because no operation creates it empty';
 
 function stepsOfField(
   type: EntityTypeDescription,

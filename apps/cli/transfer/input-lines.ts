@@ -63,9 +63,9 @@ export async function* readJsonLines(
       const fields = Object.entries(isExported ? (rest.value as JsonObject) : rest).filter(
         ([field]) => !ignored.includes(field),
       );
-      const lossy = [...lossyNumbers(text)].map((path) => path[isExported ? 1 : 0]);
+      const lossy = [...lossyNumbers(text)].map(([key, inner]) => (isExported && key !== 'id' ? inner : key));
       for (const [field, value] of fields) checkNumbers(field, value, lossy.includes(field));
-      return entityOf(Number.isSafeInteger(id) ? String(id) : id, fields);
+      return entityOf(Number.isSafeInteger(id) && !lossy.includes('id') ? String(id) : id, fields);
     });
   }
 }

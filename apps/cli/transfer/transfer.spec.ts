@@ -153,6 +153,7 @@ describe('atoll import', () => {
       ['[1]', 'expected a JSON object, got [1]'],
       ['{"votes":1}', 'there is no id'],
       ['{"id":".."}', 'the id "..": An id cannot be'],
+      ['{"id":1.0000000000000000001}', 'the id must be a string, or'],
       ['{"id":9007199254740993}', 'the id must be a string, or'],
       [
         '{"id":"b","colour":1,"constructor":1}',
