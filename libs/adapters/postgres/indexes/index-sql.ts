@@ -78,6 +78,9 @@ function replaceEntries({ id, definition }: StoredIndex): string {
 /** Commits wait so long for the rows that a step has locked. */
 const stepMillis = 10;
 
+/** Before its first lock, a step passes deleted entities for so long. They do not count as progress, so the builder pauses after it. */
+const skipMillis = 1_000;
+
 /** The entities of a larger table are estimated from a sample of so many pages. */
 const countedPagesMax = 10_000;
 
@@ -86,7 +89,8 @@ const countedPagesMax = 10_000;
  * process does a step. It is a single statement, so a process that pauses holds no lock.
  *
  * A row is locked before it is read. Otherwise the step could add a key that a commit has just replaced. The step waits only for its
- * first row, and ends at any other locked one: a commit locks rows in any order, so waiting could deadlock.
+ * first row, and ends at any other locked one: a commit locks rows in any order, so waiting could deadlock. A deleted entity needs no
+ * lock: it has no keys, and the trigger adds all of them if a commit creates it again.
  */
 export function buildStepSql(index: IndexDefinition): string {
   const body = `
@@ -95,6 +99,7 @@ export function buildStepSql(index: IndexDefinition): string {
       percent float8;
       deadline timestamptz;
       entity_id text;
+      is_deleted boolean;
       stored bytea;
       parsed jsonb;
     begin
@@ -109,12 +114,17 @@ export function buildStepSql(index: IndexDefinition): string {
         from atoll.entity tablesample system (percent) where type = build.type and value is not null;
       end if;
       <<step>> begin
-        for entity_id in select id from atoll.entity where type = build.type and id > build.built_to order by id loop
-          if deadline is null then
+        for entity_id, is_deleted in
+          select id, value is null from atoll.entity where type = build.type and id > build.built_to order by id
+        loop
+          exit step when clock_timestamp() > coalesce(deadline, statement_timestamp() + interval '${skipMillis} ms');
+          if is_deleted then
+            build.built_to := entity_id;
+            continue;
+          elsif deadline is null then
             select value into stored from atoll.entity where type = build.type and id = entity_id for share;
             deadline := clock_timestamp() + interval '${stepMillis} ms';
           else
-            exit step when clock_timestamp() > deadline;
             select value into stored from atoll.entity where type = build.type and id = entity_id for share skip locked;
           end if;
           exit step when not found;

@@ -135,6 +135,17 @@ describe('the build of an index', () => {
     expect([await idsOn(log, 'a'), await idsOn(log, 'b')]).toEqual([[idOf(2)], [idOf(0), idOf(1)]]);
   });
 
+  test('passes a deleted entity without a lock, and has it if a commit creates it again', async () => {
+    const log = await open();
+    await insertCarts(2, `'board', 'a'`);
+    await query(`update atoll.entity set value = null where id = '${idOf(0)}'`);
+    await log.declareIndexes([byBoard]);
+    const commit = await holding(moveTo('a', 0));
+    await build(log, byBoard);
+    await commit.query('commit');
+    expect(await idsOn(log, 'a')).toEqual([idOf(0), idOf(1)]);
+  });
+
   test('equals a scan although two processes write, one without the index, and the builder is killed', async () => {
     const [count, boards] = [1_000, 5];
     const [declaring, lacking, builder] = [await open(), await open(), await open('builder')];
