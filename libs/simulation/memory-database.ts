@@ -11,12 +11,12 @@ import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { IndexProgress } from '@atoll/engine/ports/entity-indexes.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import {
   CommitRefused,
   type CheckpointRow,
   type ConflictRow,
   type CursorRow,
-  type EntityRow,
   type MutationRow,
   type DiscardedRow,
   type RegionIdentity,

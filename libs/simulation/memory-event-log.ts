@@ -12,6 +12,7 @@ import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { IndexProgress, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
+import type { EntityRow, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import {
   type BatchRead,
   type BatchRows,
@@ -25,12 +26,10 @@ import {
   type ConflictRow,
   type CursorRow,
   type DiscardedRow,
-  type EntityRow,
   type EventLog,
   type EventRange,
   type FieldRef,
   type Fence,
-  type ListedRow,
   type ProcessRow,
   type RegionCursorRow,
   type RegionIdentity,

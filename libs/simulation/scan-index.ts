@@ -1,5 +1,6 @@
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import {
   keysOf,
   matchesWhere,
@@ -7,7 +8,7 @@ import {
   type KeyRange,
 } from '@atoll/core/entity/index-definition.js';
 import type { IndexPosition, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
-import type { EntityRow } from '@atoll/engine/ports/event-log.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 
 /** The entities that match `where` and `range`, in the order of the query. */
 export function scanIndex(
@@ -16,7 +17,7 @@ export function scanIndex(
 ): readonly { readonly row: EntityRow; readonly position: IndexPosition }[] {
   return entities
     .flatMap((row) => {
-      const value = JSON.parse(row.value ?? '{}') as JsonObject;
+      const value = parseJson(row.value ?? '{}') as JsonObject;
       const [key = null] = index.orderBy ? keysOf(index.orderBy, value) : [];
       if (!matchesWhere(index, where, value) || !isInRange(key, range)) return [];
       return [{ row, position: { sortKey: sortKeyOf(key), id: row.entity.id } }];

@@ -1,11 +1,6 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
-import type {
-  BatchRead,
-  BatchRows,
-  ListedRow,
-  MutationRow,
-  StateRow,
-} from '@atoll/engine/ports/event-log.js';
+import type { ListedRow } from '@atoll/engine/ports/entity-row.js';
+import type { BatchRead, BatchRows, MutationRow, StateRow } from '@atoll/engine/ports/event-log.js';
 import { readDot } from './actors.js';
 import type { Connections } from './connections.js';
 import { writeTextArray } from './protocol/binary-array.js';

@@ -31,7 +31,8 @@ import {
 import { encodeEntity, type EntityState, emptyEntity, storedValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import type { ConflictRow, EntityRow } from '../ports/event-log.js';
+import type { EntityRow } from '../ports/entity-row.js';
+import type { ConflictRow } from '../ports/event-log.js';
 import { Missing, type BatchContext } from './batch-context.js';
 import {
   applyPrepared,

@@ -5,7 +5,7 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { usableBalanceOf, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { sleep } from '../ports/clock.js';
-import type { EntityRow } from '../ports/event-log.js';
+import type { EntityRow } from '../ports/entity-row.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { FieldOperation, EscrowHolding, EscrowOperationResult } from '../ports/service.js';
 import type { RequestRouter } from '../protocol/request-router.js';

@@ -9,7 +9,7 @@ import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { OutdatedEntities } from '../history/outdated-entities.js';
 import { Signal } from '../runtime/signal.js';
-import type { EntityRow } from '../ports/event-log.js';
+import type { EntityRow } from '../ports/entity-row.js';
 import { escrowFields } from '../shard/escrow-fields.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { OwnCommands } from '../runtime/own-commands.js';

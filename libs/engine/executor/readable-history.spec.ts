@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { EntityRow } from '../ports/event-log.js';
+import type { EntityRow } from '../ports/entity-row.js';
 
 const wait = { maxWaitMillis: 2_000 };
 

@@ -1,7 +1,7 @@
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { IndexDefinition, KeyRange } from '@atoll/core/entity/index-definition.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
-import type { ListedRow } from './event-log.js';
+import type { ListedRow } from './entity-row.js';
 
 /** How far an index is built. An index that is not stored has `{ isReady: false, done: 0, total: 0 }`. */
 export interface IndexProgress {

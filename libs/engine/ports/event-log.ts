@@ -7,6 +7,7 @@ import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.j
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { EntityIndexes } from './entity-indexes.js';
+import type { EntityRow, ListedRow } from './entity-row.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
@@ -48,22 +49,6 @@ export interface RegionCursorRow extends CursorRow {
    * against it.
    */
   readonly causal: number;
-}
-
-/** Committed state of an entity. */
-export interface EntityRow {
-  readonly entity: EntityRef;
-  readonly shard: number;
-  /** Merge state, as canonical JSON. */
-  readonly state: string;
-  /** See `storedValue`: without defaults, as canonical JSON; `null` if the entity does not exist. */
-  readonly value: string | null;
-}
-
-/** One entity in a listing. */
-export interface ListedRow extends EntityRow {
-  /** True if an event of the entity is quarantined. */
-  readonly isQuarantined: boolean;
 }
 
 /** The merge state without the value. */

@@ -3,10 +3,10 @@ import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import type { Resolutions } from '@atoll/core/conflicts/resolutions.js';
 import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type {
   ConflictRow,
   CursorRow,
-  EntityRow,
   EventLog,
   Fence,
   MutationRow,

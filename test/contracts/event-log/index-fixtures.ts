@@ -6,7 +6,8 @@ import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { IndexPage, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
-import type { EntityRow, EventLog } from '@atoll/engine/ports/event-log.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import { defineAtoll, entity, type Fields, type IndexDeclaration } from '@atoll/schema';
 import { eventOf } from '../../properties/make-event.js';
 

@@ -4,7 +4,8 @@ import { z } from 'zod';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { FieldOperation } from '@atoll/core/entity/decide-change.js';
 import type { IndexDefinition, KeyRange } from '@atoll/core/entity/index-definition.js';
-import type { EntityRow, EventLog, UnappliedRow } from '@atoll/engine/ports/event-log.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
+import type { EventLog, UnappliedRow } from '@atoll/engine/ports/event-log.js';
 import {
   addWinsSet,
   boundedCounter,

@@ -1,11 +1,7 @@
 import { expect, test } from 'vitest';
 import type { StoredEvent } from '@atoll/core/events/event.js';
-import {
-  undecidedReason,
-  type EntityRow,
-  type EventLog,
-  type StateRow,
-} from '@atoll/engine/ports/event-log.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
+import { undecidedReason, type EventLog, type StateRow } from '@atoll/engine/ports/event-log.js';
 import {
   cart,
   cursorRow,

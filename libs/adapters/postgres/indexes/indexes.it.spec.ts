@@ -1,7 +1,8 @@
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, inject, test, vi } from 'vitest';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { LogUnavailable, type EntityRow } from '@atoll/engine/ports/event-log.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
+import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { addWinsSet, lastWriterWins } from '@atoll/schema';
 import { scanIndex } from '@atoll/simulation/scan-index.js';
 import { cart, cursorRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
