@@ -45,14 +45,17 @@ class BadLine extends Error {}
 /**
  * Reads one JSON object per line: `{ id, value }`, or `id` beside the fields. Skips empty lines.
  *
- * @throws CommandFailed if a line is too long
+ * @throws CommandFailed if the input has another format, or a line is too long
  */
 export async function* readJsonLines(
   input: AsyncIterable<Buffer>,
   { type, ignored }: InputFormat,
 ): AsyncGenerator<InputLine> {
+  let isFirst = true;
   for await (const line of splitLines(input)) {
     if (isBlank(line)) continue;
+    if (isFirst) refuseOtherFormats(line);
+    isFirst = false;
     yield readLine(line, (text) => {
       const json = readJson(text);
       if (json instanceof SyntaxError)
@@ -68,6 +71,15 @@ export async function* readJsonLines(
       return entityOf(Number.isSafeInteger(id) && !lossy.includes('id') ? String(id) : id, fields);
     });
   }
+}
+
+/** Otherwise each line of such a file would be rejected by itself, and the last element of an array would be imported. */
+function refuseOtherFormats({ number, bytes }: RawLine): void {
+  const text = bytes.toString().trim();
+  if (text.startsWith('[') && !text.endsWith(']'))
+    throw usage(`line ${number} begins a JSON array; write one object per line, as jq -c '.[]' does`);
+  if (!text.includes('{') && /(?:^|,)"?id"?(?:,|$)/.test(text))
+    throw usage(`line ${number} is a header of CSV; add --csv`);
 }
 
 /** A type may have a field `value`. An export then has it inside of `value`. */

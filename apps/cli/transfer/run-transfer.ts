@@ -3,7 +3,7 @@ import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { connectRegion, type EndpointFlags } from '../commands/endpoints.js';
-import { exitCodes, usage, type ExitCode } from '../terminal/exit.js';
+import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress } from '../terminal/progress.js';
 import { describeLeft, preview } from './difference.js';
@@ -63,7 +63,8 @@ export async function runImport(
         },
       }),
     ).catch((error: unknown) => {
-      output.warn(`stopped after ${describeCounts(counts)}. It is safe to repeat the import`);
+      const advice = exitCodeOf(error) === exitCodes.usage ? '' : '. It is safe to repeat the import';
+      output.warn(`stopped after ${describeCounts(counts)}${advice}`);
       throw error;
     });
     output.answer(counts, () => output.say(describeCounts(counts)));

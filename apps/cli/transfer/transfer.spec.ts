@@ -178,6 +178,16 @@ describe('atoll import', () => {
     expect(await valueOf('card', 'b')).toBeNull();
   });
 
+  it.each([
+    ['CSV', '\nvotes,"id"\r\n1,wrong\r\n', 'line 2 is a header of CSV; add --csv'],
+    ['an array', '[\n{"id":"first"},\n{"id":"wrong"}\n]\n', 'line 1 begins a JSON array'],
+  ])('ends at the first line of %s, and writes nothing', async (_, input, message) => {
+    const result = await importInto('card', input);
+    expect(result).toMatchObject({ code: 2, bad: [], err: expect.stringContaining(`error: ${message}`) });
+    expect(result.err).not.toContain('repeat the import');
+    expect(await valueOf('card', 'wrong')).toBeNull();
+  });
+
   it('changes an entity that has other values only with --update, and only in the named fields', async () => {
     await importInto('card', [{ id: 'u', title: 'Old', votes: 5, tags: ['a', 'b'], state: 'closed' }]);
     const lines = [{ id: 'u', votes: 3, tags: ['b', 'c'] }];
