@@ -139,6 +139,14 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     await expect(order.query('largest')).resolves.toMatchObject({ region: 'us' });
   });
 
+  it('refuses NaN, which JSON would turn into a search for null', async () => {
+    const { order } = near('us').session();
+    const where = { tags: NaN };
+    const refusal = { code: 'invalid_value', message: 'where.tags: expected a finite number, got NaN' };
+    await expect(order.query('byTag', { where })).rejects.toMatchObject(refusal);
+    await expect(order.followQuery('byTag', { where }).next()).rejects.toMatchObject(refusal);
+  });
+
   it('is refused by the compiler, and by the region, if it does not fit the declaration', async () => {
     const { order, note } = near('us').session();
     const codeOf = (call: Promise<unknown>) => call.catch((error: RequestRefused) => error.code);
