@@ -16,6 +16,7 @@ const commonSituations = [
   'read of a group',
   'session query in another region',
   'query without a deleted entity',
+  'read of the past',
   'pages from several regions',
   'wait for a dependency',
   'commit of dependent shards',

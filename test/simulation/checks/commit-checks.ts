@@ -1,9 +1,15 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { dotKey, formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
-import { covers, decodeVector, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  covers,
+  decodeVector,
+  emptyVector,
+  includes,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
-import { entityKey, type Event } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { conflictKeyText } from '@atoll/core/conflicts/conflicts.js';
@@ -18,7 +24,7 @@ import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { typesOfRelease } from '../world/entity-types.js';
+import { typesOfRelease, type Release } from '../world/entity-types.js';
 
 /** A violated invariant. The message begins with its number. */
 export class BrokenInvariant extends Error {
@@ -166,6 +172,28 @@ const conflictText = (id: string, by: Dot | null | undefined): string => `${id} 
 
 function discardedIn({ shards }: MemoryDatabase): string {
   return JSON.stringify(shards.map(({ discarded }) => [...discarded.keys()].sort()));
+}
+
+/** The value of an entity at the time of one of its events: without later events, and without those that had seen one (ADR 0032). */
+export function replayPast(
+  { database, release }: { readonly database: MemoryDatabase; readonly release: Release },
+  entity: EntityRef,
+  draw: (times: readonly number[]) => number,
+) {
+  const type = withDescriptions(typesOfRelease[release], [...database.types.values()]).get(entity.type);
+  const events = database.shards.flatMap(({ histories, discarded }) =>
+    (histories.get(entityKey(entity)) ?? [])
+      .filter((record) => !discarded.has(dotKey(record)))
+      .map(({ bytes }) => readEvent(bytes)),
+  );
+  if (!type || events.length === 0) return undefined;
+  const atMillis = draw(events.map(({ time }) => time.wallMillis));
+  const later = events.filter(({ time }) => time.wallMillis > atMillis);
+  const earlier = events.filter(
+    (event) => !later.some((one) => one === event || includes(event.context, one.dot)),
+  );
+  const reader = { actor: database.identity.actor, isStable: () => true };
+  return { atMillis, value: entityValue(type, rebuildFromLog(type, earlier), reader) };
 }
 
 function replay(database: MemoryDatabase) {

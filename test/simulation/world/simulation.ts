@@ -1,9 +1,19 @@
 import { dotKey } from '@atoll/core/clocks/dot.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey } from '@atoll/core/events/event.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { SeededRandom } from '@atoll/simulation/seeded-random.js';
-import { BrokenInvariant, check, checkConverged, whyNotQuiet, whyOutdated } from '../checks/commit-checks.js';
+import {
+  BrokenInvariant,
+  check,
+  checkConverged,
+  replayPast,
+  whyNotQuiet,
+  whyOutdated,
+} from '../checks/commit-checks.js';
 import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
 import { Client, request } from './clients.js';
 import { causeDisasters } from './disasters.js';
@@ -191,7 +201,8 @@ async function probe(world: SimWorld, region: string): Promise<void> {
 }
 
 /** Safety: all regions equal a fresh replay of the log, which has what clients were promised. */
-async function checkEnd({ world, swarm, history }: Run): Promise<void> {
+async function checkEnd(run: Run): Promise<void> {
+  const { world, swarm, history } = run;
   const { observer, databases } = world;
   // States are computed again in the background after a revision.
   await eventually(world, () => whyOutdated(databases));
@@ -199,6 +210,7 @@ async function checkEnd({ world, swarm, history }: Run): Promise<void> {
   check(!world.telemetry.counts.has('unexpected_errors_total'), 'a region has met an unexpected error');
   const checks = new HistoryChecks(history, databases[0]!, observer);
   checks.checkCommands();
+  if (swarm.has('queries')) await checkPast(run);
   if (observer.isForked || observer.hasLostDecisions) return;
   checks.checkStrongReads();
   if (!swarm.has('moves')) checks.checkLinearizable();
@@ -208,5 +220,26 @@ async function checkEnd({ world, swarm, history }: Run): Promise<void> {
       const missing = checks.unannounced();
       return missing && `the feed has not announced ${missing}`;
     });
+  }
+}
+
+/** A read of the past equals a replay of the earlier events, whatever has happened to the databases since. */
+async function checkPast({ world, swarm, random }: Run): Promise<void> {
+  const textOf = (value: JsonObject | undefined): string => canonicalText(value ?? null);
+  for (const entity of swarm.entities) {
+    const region = random.pick(world.regions);
+    const reader = { database: world.database(region).memory, release: world.releaseOf(region) };
+    const past = replayPast(reader, entity, (times) => random.pick(times));
+    if (!past) continue;
+    const { atMillis } = past;
+    const read = await request(world, region, (service) =>
+      service.readPast(entity, { atMillis }, { maxWaitMillis: 1_000 }),
+    );
+    const shown = read === undefined || read instanceof OperatingError ? String(read) : textOf(read.value);
+    check(
+      shown === textOf(past.value),
+      `${entityKey(entity)} was ${shown} at ${atMillis} in ${region}, and its log gives ${textOf(past.value)}`,
+    );
+    world.tally('read of the past');
   }
 }

@@ -14,6 +14,7 @@ const featureShares = {
   // A client sends its recent commands again in another region.
   outboxes: 0.6,
   feeds: 0.4,
+  // Also reads of the past, at the end of the run.
   queries: 0.5,
   strong: 0.6,
   groups: 0.4,
