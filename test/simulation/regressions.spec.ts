@@ -9,6 +9,7 @@ it.each([
     110,
     'a batch needs the conflicts of postponed events, although their preparation found that they have none',
   ],
+  [319, 'an atomic group waits for an event of an ended stream, which waits for another shard'],
 ])('seed %i: %s', async (seed) => {
   expect((await simulate(seed)).failure).toBeUndefined();
 });

@@ -38,8 +38,9 @@ export class BatchUnapplied {
     return this.byDot(entityKey(entity)).has(dotKey(dot));
   }
 
-  isPending(key: string, dot: Dot): boolean {
-    return this.byDot(key).get(dotKey(dot))?.state === 'pending';
+  findPending(key: string, dot: Dot): UnappliedRow | undefined {
+    const row = this.byDot(key).get(dotKey(dot));
+    return row?.state === 'pending' ? row : undefined;
   }
 
   /** Whether the event was valid when it arrived. One that waits for policies was not checked (PROTOCOL §12). */

@@ -181,16 +181,19 @@ export class EventApplier {
 
   /**
    * Records why an event still waits. Only progress of its own entity ends the wait for a predecessor. So each event of a group
-   * records its own cause if it has one, and the last of these causes to end lets the group be applied.
+   * records its own cause if it has one, and the last of these causes to end lets the group be applied. Its row is written only
+   * if it changes: a written row can cause the next replay.
    *
    * @throws Missing
    */
   private keepPending(event: Event, cause: WaitCause): void {
     if (!event.group) return this.unapplied.addPending(event, cause);
     for (const one of this.groupOf(event)) {
-      if (one !== event && !this.unapplied.isPending(entityKey(one.entity), one.dot)) continue;
+      const row = this.unapplied.findPending(entityKey(one.entity), one.dot);
+      if (one !== event && !row) continue;
       const own = this.readinessOf(one, false);
-      this.unapplied.addPending(one, own.kind === 'pending' ? own.cause : cause);
+      const now = own.kind === 'pending' ? own.cause : cause;
+      if (!row || this.unapplied.isChanged(row, now)) this.unapplied.addPending(one, now);
     }
   }
 

@@ -19,6 +19,9 @@ import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
 import { StrongChecks } from './strong-checks.js';
 
+/** Waiting events of a few entities change their causes far less often between two steps forward. */
+const idleCommitsMax = 100;
+
 /** Sees every commit and every response of a run, and checks the invariants at once. */
 export class Observer {
   readonly oracle = new CausalOracle(
@@ -45,6 +48,8 @@ export class Observer {
    */
   private readonly unawaited = new Set<string>();
   private readonly storedBefore = new Map<string, number>();
+  /** By region and shard: the commits in a row that have only written why events wait. */
+  private readonly idleCommits = new Map<string, number>();
   /** Restored databases that lack commits, with their actor, and whether that was known at the time. */
   private readonly restored = new Map<
     MemoryDatabase,
@@ -75,6 +80,7 @@ export class Observer {
         this.commits.check(memory, part);
         if (!this.hasLostDecisions) this.strong.check(memory, part);
         checkGroups(memory, part);
+        this.checkProgress(memory, part);
         for (const { event } of part.events) this.eventStored(memory, event);
         if (part.discarded.length > 0) world.tally('event discarded');
         if (part.unapplied.some(({ waitsForShard }) => waitsForShard !== undefined))
@@ -235,6 +241,18 @@ export class Observer {
     } catch (error) {
       this.promiseBroken(error);
     }
+  }
+
+  private checkProgress(
+    { identity }: MemoryDatabase,
+    { shard, events, entities, unapplied }: ShardCommit,
+  ): void {
+    const name = `shard ${shard} of ${identity.region}`;
+    const isIdle = unapplied.length > 0 && events.length === 0 && entities.length === 0;
+    const count = isIdle ? (this.idleCommits.get(name) ?? 0) + 1 : 0;
+    this.idleCommits.set(name, count);
+    if (count > idleCommitsMax)
+      throw new BrokenInvariant(`${name} writes its waiting events again and again`);
   }
 
   private eventStored({ identity }: MemoryDatabase, event: Event): void {
