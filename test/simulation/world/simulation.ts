@@ -225,7 +225,9 @@ async function checkEnd(run: Run): Promise<void> {
 
 /** A read of the past equals a replay of the earlier events, whatever has happened to the databases since. */
 async function checkPast({ world, swarm, random }: Run): Promise<void> {
-  const textOf = (value: JsonObject | undefined): string => canonicalText(value ?? null);
+  // `escrowHere` also depends on what is known to be stable, and a process knows that only of its own shards.
+  const textOf = (value: JsonObject | undefined): string =>
+    canonicalText(value ?? null).replaceAll(/"escrowHere":\d+,/g, '');
   for (const entity of swarm.entities) {
     const region = random.pick(world.regions);
     const reader = { database: world.database(region).memory, release: world.releaseOf(region) };
