@@ -366,3 +366,16 @@ export function preview(value: Json): string {
   const text = JSON.stringify(value);
   return text.length > previewLengthMax ? `${text.slice(0, previewLengthMax).toWellFormed()}…` : text;
 }
+
+/** The bounded counters in a value, each with the name of its field. */
+export function boundedCountersOf(
+  value: JsonObject,
+  { fields }: EntityTypeDescription,
+): readonly (readonly [string, JsonObject])[] {
+  return Object.entries(fields).flatMap(([field, { policy }]) => {
+    const counter = value[field];
+    return isObject(policy) && policy.name === 'bounded-counter' && isObject(counter)
+      ? [[field, counter] as const]
+      : [];
+  });
+}

@@ -2,6 +2,7 @@ import { pageSizeMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, JsonObject, ListedEntity } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
+import { boundedCountersOf } from './difference.js';
 
 /**
  * The entities of a type in the order of their ids, page by page. They contain everything that the region had stored at the start.
@@ -25,11 +26,9 @@ export async function* exportEntities(
   } while (after !== undefined);
 }
 
-function withoutEscrow({ fields }: EntityTypeDescription, value: JsonObject): JsonObject {
-  const entries = Object.entries(value).map(([name, field]) => {
-    if ((fields[name]?.policy as JsonObject | undefined)?.name !== 'bounded-counter') return [name, field];
-    const { escrowHere: _here, ...counter } = field as JsonObject;
-    return [name, counter];
-  });
-  return Object.fromEntries(entries) as JsonObject;
+function withoutEscrow(type: EntityTypeDescription, value: JsonObject): JsonObject {
+  const counters = boundedCountersOf(value, type).map(
+    ([field, { escrowHere: _here, ...counter }]) => [field, counter] as const,
+  );
+  return { ...value, ...Object.fromEntries(counters) };
 }

@@ -8,9 +8,8 @@ import type {
   JsonObject,
 } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import { isObject } from '@atoll/core/encoding/json.js';
 import { undoNote } from '@atoll/core/entity/period-changes.js';
-import { difference, type LeftField, type WantedValue } from './difference.js';
+import { boundedCountersOf, difference, type LeftField, type WantedValue } from './difference.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';
 
 export interface UndoOptions {
@@ -118,18 +117,6 @@ function wantedOf(
   // An interrupted undo may have written some of them.
   const movesUnits = deleted && units.every(([field, count]) => has(field, null) || has(field, count));
   return { value: movesUnits ? { ...value, ...Object.fromEntries(units) } : value, movesUnits };
-}
-
-function boundedCountersOf(
-  value: JsonObject,
-  { fields }: EntityTypeDescription,
-): readonly (readonly [string, JsonObject])[] {
-  return Object.entries(fields).flatMap(([field, { policy }]) => {
-    const counter = value[field];
-    return isObject(policy) && policy.name === 'bounded-counter' && isObject(counter)
-      ? [[field, counter] as const]
-      : [];
-  });
 }
 
 function expectedOutcome(entity: ChangedInPeriod, type: EntityTypeDescription): Outcome {
