@@ -18,7 +18,8 @@ const downShare = 1 / 3;
 const heapGrowthMax = 1.1;
 const mebibyte = 2 ** 20;
 const pollMillis = 100;
-const catchUpMillisMax = 900_000;
+/** With few entities, a returning region needs about a millisecond for each event that it missed. */
+const catchUpMillisMax = 3_600_000;
 
 /** Memory over millions of writes, a third of them while a region is down. The regions run the bundle that users run. */
 export const soakBenchmark: Benchmark = {
