@@ -108,6 +108,13 @@ groups:
         annotations:
           summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
           runbook: docs/runbooks/atoll-stream-blocked.md
+      - alert: AtollDeploymentProblem
+        expr: max by (subject, job) (atoll_deployment_problems) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to repair'
+          runbook: docs/runbooks/atoll-deployment-problem.md
       - alert: AtollEventsQuarantined
         expr: max by (job) (atoll_quarantined_events) > 0
         for: 1m

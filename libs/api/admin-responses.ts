@@ -117,6 +117,21 @@ export const topology = z
         description:
           'Streams of other regions of which this process stores nothing more: another event with the same number is stored already (`fork`), the event cannot be stored or applied (`refused`), or nothing of it can be read (`unreadable`)',
       }),
+    problems: z
+      .array(
+        z.strictObject({
+          subject: z
+            .string()
+            .meta({ description: 'What has the problem, such as `Postgres` or `Kafka of eu`' }),
+          severity: z.enum(['error', 'warning']).meta({
+            description:
+              '`error`: something does not work, or data is at risk; `warning`: everything works for now',
+          }),
+          problem: z.string(),
+          remedy: z.string(),
+        }),
+      )
+      .meta({ description: 'Problems of the deployment that an operator has to repair' }),
     operations: z.array(unfinishedOperation).meta({
       description:
         'Operations of several regions or shards that have begun and not ended, as far as this region can know',

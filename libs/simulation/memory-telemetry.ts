@@ -1,3 +1,4 @@
+import { DeploymentProblems, type DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import type { CounterName, HistogramName, Telemetry } from '@atoll/engine/ports/telemetry.js';
 
 /** Keeps what the service reports, for tests to check. */
@@ -14,6 +15,16 @@ export class MemoryTelemetry implements Telemetry {
   }[] = [];
 
   readonly audit: (Readonly<Record<string, unknown>> | undefined)[] = [];
+
+  private readonly reported = new DeploymentProblems((...line) => this.log(...line));
+
+  report(check: string, problems: readonly DeploymentProblem[]): void {
+    this.reported.report(check, problems);
+  }
+
+  problems(): readonly DeploymentProblem[] {
+    return this.reported.current;
+  }
 
   count(name: CounterName, _labels?: Readonly<Record<string, string>>, by = 1): void {
     this.counts.set(name, (this.counts.get(name) ?? 0) + by);

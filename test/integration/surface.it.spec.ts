@@ -228,6 +228,7 @@ describe('HTTP and gRPC return the same', () => {
       pending: 0,
       quarantined: 0,
       stoppedStreams: [],
+      problems: [],
     });
     expect(topology.keys).toContainEqual(
       expect.objectContaining({ setting: 'ATOLL_PUBLIC_KEYS', region: 'us', used: expect.any(String) }),

@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { NoResponse, RequestRefused } from '@atoll/client';
 import {
+  deploymentProblemOf,
   incompatibilitiesOf,
   isCutOff,
   readLinks,
@@ -47,6 +48,8 @@ export function addStatusCommand(program: Command, invocation: Invocation): void
               (answer) => answer.up && !isDown(answer) && answer.cutOffFrom.length === 0,
             );
             if (!areConnected) return exitCodes.unreachable;
+            const problems = topologiesOf(answers).flatMap((topology) => topology.problems);
+            if (problems.some(({ severity }) => severity === 'error')) return exitCodes.failedCheck;
             return operationsOf(answers).some(({ harmful }) => harmful)
               ? exitCodes.notConverged
               : exitCodes.ok;
@@ -180,6 +183,10 @@ function show(answers: readonly RegionStatus[], output: Output): void {
   for (const answer of answers) {
     const problem = answer.up ? answer.topology.problem : null;
     if (problem !== null) output.say(`\n${answer.region} is not ready: ${problem}`);
+    for (const found of answer.up ? answer.topology.problems : []) {
+      const { text, detail } = deploymentProblemOf(answer.region, found);
+      output.say(`\n${found.severity}: ${text}\n  to repair it: ${detail}`);
+    }
     for (const { detail } of answer.up ? answer.topology.forks : [])
       output.say(`\nThe regions have forked: ${detail}. Follow the runbook atoll-fork.`);
     for (const { dot, advice } of answer.up ? answer.topology.stoppedStreams : [])

@@ -45,6 +45,7 @@ it('has a runbook for each problem of a region', () => {
     isolated: true,
     owned: [1],
     forks: [],
+    problems: [],
     stoppedStreams: [{ dot: 'eu~1:0:1', advice: 'look' }],
     operations: [{ operation: 'move-type', harmful: true, forward: [], back: [] }],
   } as unknown as Topology;

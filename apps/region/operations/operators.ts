@@ -81,7 +81,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
       const operations = status.operations.map(describeOperation);
       const keys = (context.keys?.() ?? []).map((list) => ({ ...list, accepted: [...list.accepted] }));
       const indexes = status.indexes.map(({ isReady, ...index }) => ({ ...index, ready: isReady }));
-      const problems = { pending, quarantined, forks, stoppedStreams };
+      const problems = { pending, quarantined, forks, stoppedStreams, problems: [...status.problems] };
       return { body: { ...own, ...ready, isolated, clock, ...problems, operations, indexes, keys } };
     },
 

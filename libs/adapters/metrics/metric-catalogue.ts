@@ -175,6 +175,10 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     help: 'Memory of these events. It grows while a region is down, up to a limit',
     labels: [],
   },
+  deployment_problems: {
+    help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to repair. `atoll status` and the log name each, with its remedy',
+    labels: ['subject', 'severity'],
+  },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
   writes_failing: {
     help: '1 while the database stores nothing of what this process commits, or has lost events. The process is not ready then',

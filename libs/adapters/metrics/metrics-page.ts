@@ -35,6 +35,7 @@ scrape_configs:
 | writes | \`atoll_writes_failing\`: the database stores nothing; \`atoll_commands_total\` with the outcome \`failed\` and the code \`unavailable\`, \`deadline_exceeded\` or \`internal\` | none | \`AtollWritesFailed\` |
 | consistency levels | \`atoll_reads_refused_total\`: a read fails rather than return a lower level | none while all regions are reachable | \`AtollReadsRefused\` |
 | nothing blocked | \`atoll_blocked_streams\`, \`atoll_quarantined_events\`, \`atoll_isolated\`, \`atoll_policy_mismatch_total\`, \`atoll_policy_unverified_total\`, \`atoll_clock_out_of_bounds\`, \`atoll_records_refused_total\` | none | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollPolicyMismatch\`, \`AtollPolicyUnverified\`, \`AtollClockOutOfBounds\`, \`AtollRecordsRefused\` |
+| a correct deployment | \`atoll_deployment_problems\` | none | \`AtollDeploymentProblem\` |
 | no bugs | \`atoll_unexpected_errors_total\`: commands, events and messages that met an unexpected error | none | \`AtollUnexpectedErrors\` |
 | one history | \`atoll_forks_total\`: streams with two different events under one sequence number | none, ever | \`AtollFork\` |
 

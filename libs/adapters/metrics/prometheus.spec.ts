@@ -4,6 +4,28 @@ import { createPrometheusTelemetry } from './prometheus.js';
 
 const silent = () => undefined;
 
+describe('a problem of the deployment', () => {
+  it('is logged once, and counted until its check no longer reports it', async () => {
+    const lines: string[] = [];
+    const telemetry = createPrometheusTelemetry((level, message) => lines.push(`${level} ${message}`));
+    const lateBy = (seconds: number) =>
+      ({ subject: 'Postgres', severity: 'error', problem: `${seconds} s late`, remedy: 'set it' }) as const;
+    const small = { subject: 'Kafka of eu', severity: 'warning', problem: 'small', remedy: 'grow' } as const;
+    telemetry.report('clock', [lateBy(9)]);
+    telemetry.report('topics', [small]);
+    telemetry.report('clock', [lateBy(10)]);
+    expect(telemetry.problems()).toEqual([lateBy(10), small]);
+    expect(await telemetry.render()).toContain(
+      'atoll_deployment_problems{subject="Postgres",severity="error"} 1',
+    );
+
+    telemetry.report('clock', []);
+    expect(telemetry.problems()).toEqual([small]);
+    expect(await telemetry.render()).not.toContain('subject="Postgres"');
+    expect(lines).toEqual(['error 9 s late', 'warn small', 'info a problem has ended']);
+  });
+});
+
 describe('metrics', () => {
   it('are rendered with the prefix and their labels', async () => {
     const telemetry = createPrometheusTelemetry(silent);

@@ -1,4 +1,5 @@
 import { Counter, Gauge, Histogram, Registry, collectDefaultMetrics } from 'prom-client';
+import { DeploymentProblems } from '@atoll/engine/ports/deployment-problems.js';
 import type { CounterName, GaugeName, HistogramName, Telemetry } from '@atoll/engine/ports/telemetry.js';
 import type { Log } from './json-log.js';
 import { RecentValues, type RecentSeries } from './recent-values.js';
@@ -46,6 +47,7 @@ export function createPrometheusTelemetry(log: Log): PrometheusTelemetry {
     (name, entry) => new Histogram({ ...config(registry, name, entry), buckets: [...entry.buckets] }),
   );
   const recentLag = new RecentValues<LinkLabels>(histograms.lag_millis.buckets);
+  const problems = new DeploymentProblems(log);
   return {
     registry,
     contentType: registry.contentType,
@@ -60,6 +62,13 @@ export function createPrometheusTelemetry(log: Log): PrometheusTelemetry {
     },
     recentLag: () => recentLag.read(),
     log,
+    report(check, found) {
+      problems.report(check, found);
+      const gauge = gaugesByName.deployment_problems;
+      gauge.reset();
+      for (const { subject, severity } of problems.current) gauge.inc({ subject, severity });
+    },
+    problems: () => problems.current,
     quantiles: async (name) => quantilesOf(await histogramsByName[name].get()),
   };
 }

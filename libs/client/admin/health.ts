@@ -82,6 +82,9 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
       isContact: true,
     })),
     ...(problem === null ? [] : [stateOf(`${region} is not ready`, 'atoll-writes-failed', problem)]),
+    ...topology.problems
+      .filter(({ severity }) => severity === 'error')
+      .map((one) => deploymentProblemOf(region, one)),
     ...(isolated ? [stateOf(`${region} cannot reach its Kafka`, 'atoll-isolated')] : []),
     ...forks.map(({ detail }) => stateOf('the regions have forked', 'atoll-fork', detail)),
     ...stoppedStreams.map(({ dot, reason, advice }) =>
@@ -93,6 +96,14 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
     ),
     ...links.flatMap((link) => incompatibilitiesOf(region, link)),
   ];
+}
+
+/** A problem that a check of the region has reported. */
+export function deploymentProblemOf(
+  region: string,
+  { subject, problem, remedy }: Topology['problems'][number],
+): HealthProblem {
+  return stateOf(`${region} reports for ${subject}: ${problem}`, 'atoll-deployment-problem', remedy);
 }
 
 /** What keeps a region from applying the events of another one: its version of Atoll, or its declaration. */

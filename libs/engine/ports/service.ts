@@ -24,6 +24,7 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from './event-log.js';
+import type { DeploymentProblem } from './deployment-problems.js';
 import type { IndexProgress } from './entity-indexes.js';
 import type { ChangedPage, ChangedQuery, Moment } from './past.js';
 import type { UnfinishedOperation } from './unfinished-operation.js';
@@ -367,6 +368,7 @@ export interface LocalStatus {
   readonly quarantined: number;
   /** Streams of other regions, in shards of this process, of which nothing more is stored (INV-8). */
   readonly stoppedStreams: readonly (StoppedStream & { readonly shard: number })[];
+  readonly problems: readonly DeploymentProblem[];
   readonly links: readonly LinkStatus[];
   readonly indexes: readonly IndexStatus[];
   /** Per shard and actor, the sequence numbers up to which events are stored and applied. */

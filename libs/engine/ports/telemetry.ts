@@ -1,3 +1,5 @@
+import type { DeploymentProblem } from './deployment-problems.js';
+
 /**
  * Metrics and log lines of the engine. Metric names carry no `atoll_` prefix; the adapter adds it. Their help
  * texts and labels are in `libs/adapters/metrics/metric-catalogue.ts`.
@@ -15,6 +17,15 @@ export interface Telemetry {
     message: string,
     details?: Readonly<Record<string, unknown>>,
   ): void;
+  /**
+   * Reports all problems that a check has found. They replace its earlier ones, so an empty list ends them. The log, the status and
+   * a metric show them. Call it as often as the check runs.
+   *
+   * @param check any name that no other check uses, such as `kafka eu topics`
+   */
+  report(check: string, problems: readonly DeploymentProblem[]): void;
+  /** What all checks have reported last. */
+  problems(): readonly DeploymentProblem[];
 }
 
 export type CounterName =
@@ -72,6 +83,7 @@ export type GaugeName =
   | 'strong_shards'
   | 'cache_bytes'
   | 'cache_unstable_bytes'
+  | 'deployment_problems'
   | 'isolated'
   | 'writes_failing'
   | 'clock_out_of_bounds'

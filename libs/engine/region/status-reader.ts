@@ -80,6 +80,7 @@ export class StatusReader {
       pending,
       quarantined,
       stoppedStreams,
+      problems: telemetry.problems(),
       links: this.context.peers.regions.map((peer) => this.link(peer, stoppedStreams)),
       indexes: this.parts.indexBuilder.status(),
       cursors: this.cursorMap(shards),

@@ -4,6 +4,7 @@ import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { timingDefault, type Timing } from '@atoll/engine/ports/limits.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
+import { DeploymentProblems } from '@atoll/engine/ports/deployment-problems.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
@@ -293,15 +294,19 @@ export class SimWorld {
   /** Errors and warnings are part of the trace. */
   private telemetryOf(id: string): Telemetry {
     const { telemetry } = this;
+    const log: Telemetry['log'] = (level, message, details) => {
+      telemetry.log(level, message, details);
+      if (level !== 'debug')
+        this.note(`${id} ${level}: ${message} ${JSON.stringify(details ?? {}, withErrors)}`);
+    };
+    const problems = new DeploymentProblems(log);
     return {
       count: (...args) => telemetry.count(...args),
       gauge: () => undefined,
       observe: () => undefined,
-      log: (level, message, details) => {
-        telemetry.log(level, message, details);
-        if (level !== 'debug')
-          this.note(`${id} ${level}: ${message} ${JSON.stringify(details ?? {}, withErrors)}`);
-      },
+      log,
+      report: (check, found) => problems.report(check, found),
+      problems: () => problems.current,
     };
   }
 
