@@ -2,6 +2,7 @@
 export { combineRegions } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
 export { connectHttp, type HttpCall, type HttpConnection } from './http-connection.js';
+export * from './live/wire.js';
 export { digestOf } from './mutation-id.js';
 export { backoffMillis, classifyFailure, retryRead, retryWrite, type RetryOutcome } from './retry.js';
 export { isAboutBody } from './session/batch.js';

@@ -1,0 +1,155 @@
+/**
+ * What a page and its service send each other: `POST <url>/sync` and `POST <url>/watch`, both with a JSON body. Binary data is base64.
+ *
+ * | status | the page |
+ * | --- | --- |
+ * | 400, 413 | Nothing was executed. It sends the first change alone, and refuses it if the status is the same. |
+ * | 401, 403 | Nothing was executed. It is `denied`, keeps values and changes, and tries again. |
+ * | 429 | Nothing was executed. It tries again. |
+ * | others, no response | Anything may have been executed. It sends the same changes again. |
+ *
+ * So a mistake that concerns one entity, list or change is no status: it is `denied` or `refused` in the response.
+ */
+import type {
+  EntityQuery,
+  EntityRef,
+  EntityTypeDescription,
+  FieldOperation,
+  JsonObject,
+  Seen,
+} from '@atoll/api/types.js';
+
+/** Changes in one `sync`. */
+export const syncChangesMax = 100;
+/** Entities and lists in one `watch`, together. */
+export const watchedMax = 100;
+export const heartbeatMillis = 2_000;
+
+/** The fields of a type. The page does not need the `schema` of a policy. */
+export type FieldDescriptions = EntityTypeDescription['fields'];
+
+export interface SyncRequest extends EntityRef {
+  readonly person: string;
+  /** A region whose version of the entity does not cover this one executes nothing. */
+  readonly after: Seen;
+  readonly changes: readonly SyncChange[];
+  /** By the name of a text field: the Yjs state vector of the page. */
+  readonly texts?: Readonly<Record<string, string>>;
+}
+
+export interface SyncChange {
+  /** `<region>.<uuid version 7>`. The mutation id follows from it, the person, the entity and the other members of this change. */
+  readonly key: string;
+  readonly kind: 'update' | 'delete';
+  /** Empty for a delete. */
+  readonly operations: readonly FieldOperation[];
+  /** The version that a write of a multi-value field, or a `splice`, is based on. */
+  readonly observed?: Seen;
+}
+
+export type SyncOutcome =
+  /** Stored, now or by an earlier attempt. `seen` of the response includes the dot. */
+  | { readonly dot: { readonly actor: string; readonly seq: number } }
+  | {
+      /** The reason that the person sees. */
+      readonly refused: string;
+      /** The code of the region's error, such as `mutation_expired`; `permission_denied` if a rule refuses. */
+      readonly code: string;
+      /** True if an attempt of the service got no response before the refusal. */
+      readonly isUndecided?: boolean;
+    }
+  /** The code of an error that can pass. The change may be stored. */
+  | { readonly failed: string }
+  /**
+   * Not executed, because the region lacks what the change is based on: its version does not cover `observed`, or a text's `update`
+   * got `precondition_failed`. After an attempt of the service without a response, the outcome is `failed` instead.
+   */
+  | { readonly lacks: true };
+
+/** An entity at one version. */
+export interface EntityVersion {
+  /** `null` if the entity does not exist. */
+  readonly value: JsonObject | null;
+  readonly seen: Seen;
+  /** Ids of open conflicts. */
+  readonly conflicts: readonly string[];
+}
+
+/** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` can lack the fields in `texts`. */
+export interface SyncResult extends EntityVersion {
+  /** In the order of the changes. They end with the first one that has no `dot`: later changes were not executed. */
+  readonly outcomes: readonly SyncOutcome[];
+  /** True if the region does not cover `after`. `outcomes` is empty then. */
+  readonly isBehind: boolean;
+  /** Of the read. The page learns from it that a version which the region lacks was lost with a database. */
+  readonly stalenessMs: number | null;
+  readonly session: string;
+  /** Those of the request that are text fields, also if the entity does not exist. */
+  readonly texts?: Readonly<Record<string, TextDifference>>;
+  readonly fields: FieldDescriptions;
+}
+
+export interface TextDifference {
+  /** The Yjs update with what the state vector of the request lacks. */
+  readonly update: string;
+  /** Of the region. */
+  readonly stateVector: string;
+  /** Of the whole text, as the region's read returns it. */
+  readonly hash: string;
+}
+
+/** The rule `read` or `query` refuses, or the type, id or query is invalid. Nothing was executed. The status is 200. */
+export interface Denial {
+  /** The reason that the person sees. */
+  readonly denied: string;
+}
+
+export type SyncResponse = SyncResult | Denial;
+
+export interface ListQuery extends Pick<EntityQuery, 'index' | 'where' | 'range' | 'order' | 'limit'> {
+  readonly type: string;
+}
+
+/** Both lists can be empty: a page needs a heartbeat before it sends changes. */
+export interface WatchRequest {
+  readonly person: string;
+  readonly entities: readonly EntityRef[];
+  readonly queries?: readonly ListQuery[];
+}
+
+/** Sent at once, and then every `heartbeatMillis`. A page gives up a stream that is silent for 10 s. */
+export interface Heartbeat {
+  /** The region that the service uses. The page makes keys from it and `now`. */
+  readonly region: string;
+  /** The time of the service, in milliseconds since 1970. */
+  readonly now: number;
+  /** Of the region; `null` if it is unknown. */
+  readonly stalenessMs: number | null;
+}
+
+/** Sent for each entity at the start, also if it does not exist, and then at each change. */
+export interface Notice extends EntityRef {
+  readonly seen: Seen;
+}
+
+export interface ListRow extends EntityVersion {
+  readonly id: string;
+  readonly value: JsonObject;
+}
+
+/** Sent for each query at the start, and then whenever it differs. */
+export interface ListResult {
+  /** The position of the query in the request. */
+  readonly query: number;
+  /** Those that the rule `read` allows. */
+  readonly rows: readonly ListRow[];
+  readonly hasMore: boolean;
+  readonly fields: FieldDescriptions;
+}
+
+/**
+ * A server-sent event: one line `data: <JSON>`. The service ends the stream after 60 s, and when a feed continues in another region or
+ * database: the first notices of the next stream show a page that this region lacks its changes.
+ */
+export type WatchEvent =
+  Heartbeat | Notice | (EntityRef & Denial) | ListResult | (Pick<ListResult, 'query'> & Denial);
