@@ -1,6 +1,7 @@
 import { createRequire, enableCompileCache, flushCompileCache } from 'node:module';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
 import { heapOptions, memoryBounds } from './config/process-memory.js';
 import { readSettings } from './config/read-settings.js';
@@ -28,8 +29,17 @@ function exitWith(message: string): Promise<never> {
   return exitWhenWritten(1);
 }
 
+/** @throws SettingsError for other arguments than `--settings FILE` */
+function settingsFile(): string | undefined {
+  try {
+    return parseArgs({ options: { settings: { type: 'string' } } }).values.settings;
+  } catch (error) {
+    throw new SettingsError(`${(error as Error).message}; the only option is --settings FILE`);
+  }
+}
+
 async function run(): Promise<void> {
-  const settings = await readSettings(process.env);
+  const settings = await readSettings(process.env, settingsFile());
   const nodeOptions = heapOptions(settings, memoryBounds());
   if (nodeOptions.length > 0) replaceProcess(nodeOptions);
   const log = createJsonLog({
@@ -80,7 +90,7 @@ function replaceSecretsOnSignal(starting: Promise<RunningRegion>, log: Log): voi
     previous = previous.then(async () => {
       try {
         const region = await starting;
-        await region.secrets.replace(await readSettings(process.env));
+        await region.secrets.replace(await readSettings(process.env, settingsFile()));
         log('info', 'the tokens and keys of the settings are in use');
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);

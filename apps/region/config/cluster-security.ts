@@ -7,7 +7,7 @@ import {
   type ClusterSecurity,
   type ClusterTls,
 } from '@atoll/adapters/kafka/cluster.js';
-import { settingDefinitions, SettingsError, type SaslLogin, type TlsFiles } from './settings.js';
+import { exampleOf, settingDefinitions, SettingsError, type SaslLogin, type TlsFiles } from './settings.js';
 
 /** TLS files and credentials per region, or for `*`. */
 export interface SecuritySettings {
@@ -36,7 +36,7 @@ export function securityConflicts(
     ...(unencrypted.length === 0
       ? []
       : [
-          `ATOLL_KAFKA_SASL: plain sends the password to ${unencrypted.join(', ')} unencrypted: set ATOLL_KAFKA_TLS too, for example ATOLL_KAFKA_TLS=${settingDefinitions.kafkaTls.example}, or use scram-sha-512`,
+          `ATOLL_KAFKA_SASL: plain sends the password to ${unencrypted.join(', ')} unencrypted: set ATOLL_KAFKA_TLS too, for example ${exampleOf(settingDefinitions.kafkaTls)}, or use scram-sha-512`,
         ]),
   ];
 }

@@ -1,5 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { copyFile, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -91,6 +91,82 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     const file = await fileWith(`- { token: ${token}, role: read, name: shop }`);
     const settings = await readSettings({ ...valid, ATOLL_TOKENS_FILE: file });
     expect(settings.tokens).toEqual([{ token, role: 'read', name: 'shop' }]);
+  });
+
+  describe('in a settings file', () => {
+    const lines = {
+      region: 'us',
+      postgresUrlFile: 'postgres-url',
+      kafka: '{ us: [a:1, b:1], 007: c:1 }',
+      peers: '{ 007: d:1 }',
+      http: '127.0.0.1:7410',
+      grpc: '127.0.0.1:7420',
+      config: 'atoll.config.js',
+      peerKeysFile: 'peer-keys.yaml',
+      signingKeyFile: 'signing-key.pem',
+      publicKeys: `{ us: ${publicUs}, 007: ${publicEu} }`,
+    };
+    beforeEach(async () => {
+      await writeFile(join(folder, 'postgres-url'), 'postgres://db/atoll?sslrootcert=ca.pem\n');
+      await writeFile(join(folder, 'peer-keys.yaml'), `us: ${key}\n007: ${key}\n`);
+      await writeFile(
+        join(folder, 'signing-key.pem'),
+        us.privateKey.export({ format: 'pem', type: 'pkcs8' }),
+      );
+      await copyFile(certificate, join(folder, 'ca.pem'));
+    });
+    async function read(changes: Record<string, string | undefined>, environment = {}) {
+      const entries = Object.entries({ ...lines, ...changes }).filter(([, value]) => value !== undefined);
+      return readSettings(environment, await fileWith(entries.map((entry) => entry.join(': ')).join('\n')));
+    }
+
+    it('name secrets and other files from the folder of that file', async () => {
+      await writeFile(join(folder, 'password'), '1e3');
+      const settings = await read({
+        kafkaTls: '{ us: { ca: ca.pem } }',
+        kafkaSasl: '{ us: { mechanism: plain, username: 007, passwordFile: password } }',
+      });
+      expect(settings.config).toBe(join(folder, 'atoll.config.js'));
+      expect(new URL(settings.postgresUrl).searchParams.get('sslrootcert')).toBe(join(folder, 'ca.pem'));
+      expect(settings.signingKey).toEqual(Buffer.from(signingKey, 'base64'));
+      expect([...settings.peerKeys.keys()]).toEqual(['us', '007']);
+      expect(settings.kafkaSecurity.get('us')?.sasl).toMatchObject({ username: '007', password: '1e3' });
+    });
+
+    it('give way to the environment, whose notation is the same and whose paths stay', async () => {
+      const environment = {
+        ATOLL_PEERS: '{ 007: [e:1, f:1] }',
+        ATOLL_CONFIG: 'other.js',
+        ATOLL_POSTGRES_URL: 'postgres://other/atoll',
+      };
+      expect(await read({ postgresUrlFile: 'nowhere' }, environment)).toMatchObject({
+        peers: new Map([['007', ['e:1', 'f:1']]]),
+        config: 'other.js',
+        postgresUrl: 'postgres://other/atoll',
+      });
+    });
+
+    it.each([
+      [{ grpc: undefined }, /^`grpc` is missing; for example `grpc: 127.0.0.1:7420`$/],
+      [{ peers: '{ ap: d:1 }' }, /^`peers` names \[ap\], but `kafka` names \[007\]/],
+      [
+        { kafka: '\n  us:\n  007: c:1' },
+        /^kafka \(in .*\): fill in the value of us; for example `kafka: \{ us/,
+      ],
+      [{ grpc: '0.0.0.0:7420' }, /^ATOLL_ADVERTISE is missing: `grpc` listens/],
+      [{ postgresUrl: 'postgres://db/atoll' }, /postgresUrl is set too; remove one/],
+      [{ tokensFile: '/dev/null' }, /^tokensFile \(in .*\): \/dev\/null is empty; for example/],
+      [{ tokensFile: '[a]' }, /must be the path of a file/],
+      [{ regionFile: 'a' }, /^regionFile .*unknown setting/],
+      [{ constructor: 'a' }, /^constructor .*unknown setting/],
+      [{ endpoints: '{}' }, /is the file for the commands of an operator/],
+      [{ http: 'hush: hush' }, /file\.yaml: is not valid YAML or JSON in line 5$/],
+    ] as [Record<string, string | undefined>, RegExp][])(
+      'are refused in its notation: %j',
+      async (changes, message) => {
+        await expect(read(changes)).rejects.toThrow(message);
+      },
+    );
   });
 
   it('read TLS files and passwords per Kafka cluster, with * for the others', async () => {
@@ -211,7 +287,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     ],
     ['ATOLL_TOKENS', '[{', /ATOLL_TOKENS: is not valid YAML or JSON/],
     ['ATOLL_TOKENS_FILE', '/nowhere/tokens', /ATOLL_TOKENS_FILE: cannot read \/nowhere\/tokens/],
-    ['ATOLL_SETTINGS', '/nowhere/settings', /ATOLL_SETTINGS: cannot read/],
+    ['ATOLL_SETTINGS', '/nowhere/settings', /the settings file: cannot read/],
   ])('name the invalid setting: %s=%s', async (name, value, message) => {
     await expect(readSettings({ ...valid, [name]: value })).rejects.toThrow(message);
   });

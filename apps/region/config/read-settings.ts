@@ -1,10 +1,20 @@
 import { isIPv4 } from 'node:net';
-import { parse as parseYaml } from 'yaml';
 import type { z } from 'zod';
 import { isKeyPair } from '@atoll/adapters/system/record-auth.js';
-import { checkPostgresFiles, readSecurity, readText, securityConflicts } from './cluster-security.js';
+import { checkPostgresFiles, readSecurity, securityConflicts } from './cluster-security.js';
+import {
+  definitions,
+  findSettings,
+  nonEmpty,
+  resolvePaths,
+  type Definition,
+  type Environment,
+  type FoundSetting,
+  type FoundSettings,
+} from './find-settings.js';
 import { readCertificates } from './read-certificates.js';
 import {
+  exampleOf,
   settingDefinitions,
   SettingsError,
   type Endpoint,
@@ -13,24 +23,41 @@ import {
   type Settings,
 } from './settings.js';
 
-type Definition = (typeof settingDefinitions)[SettingName];
-const definitions = Object.entries(settingDefinitions) as [SettingName, Definition][];
-
-type Environment = Readonly<Record<string, string | undefined>>;
-/** Raw values, with their source for error messages. */
-type RawSettings = Readonly<Partial<Record<SettingName, { readonly value: unknown; readonly from: string }>>>;
-
 /**
- * Reads and validates the settings of a region process. Environment variables override the YAML file that `ATOLL_SETTINGS`
- * names.
+ * Reads and validates the settings of a region process. Environment variables override the settings file.
  *
+ * @param file path of the settings file
  * @throws SettingsError
  */
-export async function readSettings(environment: Environment): Promise<Settings> {
-  const parsed = validate(await findValues(environment));
+export async function readSettings(
+  environment: Environment,
+  file = nonEmpty(environment.ATOLL_SETTINGS),
+): Promise<Settings> {
+  const found = await findSettings(environment, file);
+  try {
+    return await complete(resolvePaths(validate(found), found));
+  } catch (error) {
+    if (file === undefined || !(error instanceof SettingsError)) throw error;
+    throw new SettingsError(withNamesOfFile(error.message, found));
+  }
+}
+
+/** Replaces the names of environment variables by those of the settings file, except where the variable is in use. */
+function withNamesOfFile(message: string, found: FoundSettings): string {
+  return message.replace(/\b(ATOLL_[A-Z_]+)(?:=('[^']*'|\S+))?/g, (all, variable: string, value?: string) => {
+    const [name] = definitions.find(([, { env }]) => env === variable) ?? [];
+    // Each process has its own `advertise`, and all have the same file.
+    if (name === undefined || name === 'advertise') return all;
+    if (found[name] !== undefined && found[name].folder === undefined) return all;
+    return value === undefined ? `\`${name}\`` : `\`${name}: ${value.replace(/^'|'$/g, '')}\``;
+  });
+}
+
+/** Checks the settings against each other, and reads the files that they name. */
+async function complete(parsed: ParsedSettings): Promise<Settings> {
   if (parsed.advertise === undefined && isWildcard(parsed.grpc.host)) {
     throw new SettingsError(
-      `ATOLL_ADVERTISE is missing: ATOLL_GRPC listens on all addresses, so set the one that other processes can reach; for example ATOLL_ADVERTISE=${settingDefinitions.advertise.example}`,
+      `ATOLL_ADVERTISE is missing: ATOLL_GRPC listens on all addresses, so set the one that other processes can reach; for example ${exampleOf(settingDefinitions.advertise)}`,
     );
   }
   const { tls, kafkaTls, kafkaSasl, ...plain } = parsed;
@@ -51,32 +78,7 @@ export function formatEndpoint({ host, port }: Endpoint): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-async function findValues(environment: Environment): Promise<RawSettings> {
-  const file = nonEmpty(environment.ATOLL_SETTINGS);
-  const yaml = file === undefined ? {} : await readYamlObject(file, 'ATOLL_SETTINGS');
-  const { tokensFile: tokensFileInYaml, ...values } = yaml;
-  const found: { -readonly [K in keyof RawSettings]: RawSettings[K] } = {};
-  for (const name of Object.keys(values)) {
-    if (!(name in settingDefinitions)) {
-      throw new SettingsError(
-        `${name} (in ${file}): unknown setting; the settings are ${Object.keys(settingDefinitions).join(', ')}`,
-      );
-    }
-    found[name as SettingName] = { value: values[name], from: `${name} (in ${file})` };
-  }
-  for (const [name, key] of definitions) {
-    const text = nonEmpty(environment[key.env]);
-    if (text === undefined) continue;
-    found[name] = { value: 'yaml' in key ? parseValue(text, key) : text, from: key.env };
-  }
-  const tokensFile = nonEmpty(environment.ATOLL_TOKENS_FILE) ?? tokensFileInYaml;
-  if (typeof tokensFile === 'string' && nonEmpty(environment.ATOLL_TOKENS) === undefined) {
-    found.tokens = { value: await readYaml(tokensFile, 'ATOLL_TOKENS_FILE'), from: tokensFile };
-  }
-  return found;
-}
-
-function validate(found: RawSettings): ParsedSettings {
+function validate(found: FoundSettings): ParsedSettings {
   const problems: string[] = [];
   const parsed: Partial<Record<SettingName, unknown>> = {};
   for (const [name, key] of definitions) {
@@ -96,16 +98,26 @@ function validate(found: RawSettings): ParsedSettings {
  */
 function describeProblem(
   key: Definition,
-  raw: RawSettings[SettingName],
+  raw: FoundSetting | undefined,
   error: z.ZodError,
   regions: string,
 ): string {
   const why = 'ifMissing' in key ? `: ${key.ifMissing}` : '';
-  if (raw === undefined) return `${key.env} is missing${why}; for example ${key.env}=${key.example}`;
+  if (raw === undefined) return `${key.env} is missing${why}; for example ${exampleOf(key)}`;
+  const empty = emptyPlaces(raw.value);
+  if (empty.length > 0 && !('secret' in key))
+    return `${raw.from}: fill in ${empty.join(', ')}; for example ${exampleOf(key)}`;
   const issues = 'secret' in key ? error.issues.map((issue) => withoutSecrets(issue, regions)) : error.issues;
   const reasons = new Set(issues.flatMap((issue) => messagesOf(issue, [])));
   const shown = 'secret' in key ? '' : `, not ${JSON.stringify(raw.value)}`;
-  return `${raw.from}: ${[...reasons].join('; ')}${shown}; for example ${key.env}=${key.example}`;
+  return `${raw.from}: ${[...reasons].join('; ')}${shown}; for example ${exampleOf(key)}`;
+}
+
+/** What has no value yet, as in a file that `atoll init` wrote without addresses. */
+function emptyPlaces(value: unknown): readonly string[] {
+  if (value === '') return ['its value'];
+  const entries = typeof value === 'object' && value !== null ? Object.entries(value) : [];
+  return entries.filter(([, inner]) => inner === '').map(([name]) => `the value of ${name}`);
 }
 
 /** Fields of entries in secret settings. */
@@ -138,7 +150,7 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
   const others = [...kafka.keys()].filter((name) => name !== region);
   if (!kafka.has(region))
     found.push(
-      `ATOLL_KAFKA has no brokers for this region, '${region}'; for example ATOLL_KAFKA=${settingDefinitions.kafka.example}`,
+      `ATOLL_KAFKA has no brokers for this region, '${region}'; for example ${exampleOf(settingDefinitions.kafka)}`,
     );
   if (!sameNames(others, [...peers.keys()])) {
     found.push(
@@ -148,12 +160,12 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
   const withoutKey = [region, ...others].filter((name) => !peerKeys.has(name));
   if (withoutKey.length > 0)
     found.push(
-      `ATOLL_PEER_KEYS has no key for ${withoutKey.join(', ')}; for example ATOLL_PEER_KEYS=${settingDefinitions.peerKeys.example}`,
+      `ATOLL_PEER_KEYS has no key for ${withoutKey.join(', ')}; for example ${exampleOf(settingDefinitions.peerKeys)}`,
     );
   const withoutPublicKey = [region, ...others].filter((name) => !publicKeys.has(name));
   if (withoutPublicKey.length > 0)
     found.push(
-      `ATOLL_PUBLIC_KEYS has no key for ${withoutPublicKey.join(', ')}; for example ATOLL_PUBLIC_KEYS=${settingDefinitions.publicKeys.example}`,
+      `ATOLL_PUBLIC_KEYS has no key for ${withoutPublicKey.join(', ')}; for example ${exampleOf(settingDefinitions.publicKeys)}`,
     );
   else if (!publicKeys.get(region)?.some((key) => isKeyPair(signingKey, key)))
     found.push(
@@ -169,7 +181,7 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
     found.push(`ATOLL_PREFERRED_LEADER names ${preferredLeader}, which ATOLL_KAFKA does not`);
   if (settings.strongMembers && ![...settings.strongMembers.values()].includes('replica'))
     found.push(
-      `ATOLL_STRONG_MEMBERS has no region that can lead a shard; for example ATOLL_STRONG_MEMBERS=${settingDefinitions.strongMembers.example}`,
+      `ATOLL_STRONG_MEMBERS has no region that can lead a shard; for example ${exampleOf(settingDefinitions.strongMembers)}`,
     );
   for (const [env, endpoint] of [
     ['ATOLL_HTTP', http],
@@ -177,7 +189,7 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
   ] as const) {
     if (isLoopback(endpoint.host) || tokens.length > 0) continue;
     found.push(
-      `${env}=${formatEndpoint(endpoint)} is not a loopback address, and there are no access tokens: set ATOLL_TOKENS_FILE (for example ATOLL_TOKENS='${settingDefinitions.tokens.example}'), or bind to 127.0.0.1`,
+      `${env}=${formatEndpoint(endpoint)} is not a loopback address, and there are no access tokens: set ATOLL_TOKENS (for example ${exampleOf(settingDefinitions.tokens)}), or bind to 127.0.0.1`,
     );
   }
   return found;
@@ -185,33 +197,6 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
 
 function sameNames(a: readonly string[], b: readonly string[]): boolean {
   return [...a].sort().join() === [...b].sort().join();
-}
-
-function nonEmpty(text: string | undefined): string | undefined {
-  return text === undefined || text.trim() === '' ? undefined : text.trim();
-}
-
-function parseValue(text: string, { env, example }: Definition): unknown {
-  try {
-    return parseYaml(text);
-  } catch {
-    throw new SettingsError(`${env}: is not valid YAML or JSON; for example ${env}='${example}'`);
-  }
-}
-
-async function readYaml(file: string, from: string): Promise<unknown> {
-  const text = await readText(file, from);
-  try {
-    return parseYaml(text);
-  } catch {
-    throw new SettingsError(`${from}: ${file} is not valid YAML or JSON`);
-  }
-}
-
-async function readYamlObject(file: string, from: string): Promise<Readonly<Record<string, unknown>>> {
-  const content = await readYaml(file, from);
-  if (typeof content === 'object' && content !== null && !Array.isArray(content)) return { ...content };
-  throw new SettingsError(`${from}: ${file} must contain an object; for example "region: us"`);
 }
 
 /** True if only programs on this machine can reach the address. Host names other than localhost count as reachable. */

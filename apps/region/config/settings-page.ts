@@ -3,9 +3,14 @@ import { settingDefinitions, type SettingName } from './settings.js';
 
 const intro = `# Settings
 
-A region process reads its settings from environment variables, and from the YAML file that \`ATOLL_SETTINGS\` names. The environment
-has priority. All settings are checked before anything starts. An error message names the invalid setting with an example, and never
-shows secrets. The entity types are declared in the module that \`ATOLL_CONFIG\` names.
+A region has one settings file in YAML, which [\`atoll init\`](deployment.md) writes. Start each process with \`--settings FILE\`, or
+name the file in \`ATOLL_SETTINGS\`. All settings are checked before anything starts. An error message names the invalid setting with an
+example, and never shows secrets.
+
+- **Paths** start in the folder of the settings file, also those in the URL of Postgres.
+- **A secret** can be in a file of its own: \`postgresUrlFile: secrets/postgres-url\`, or \`ATOLL_POSTGRES_URL_FILE\`. The file contains the value.
+- **An environment variable** replaces the whole setting of the file. Its value has the same notation. A value per region also has the
+  short form \`us=a,b;eu=c\`. Without a file, all settings come from the environment.
 `;
 
 const mebibyte = 1024 * 1024;
@@ -125,9 +130,10 @@ export function renderSettingsPage(): string {
     const { env, example, description, schema } = settingDefinitions[name];
     const missing = schema.safeParse(undefined);
     const fallback = missing.success ? formatDefault(missing.data) : 'required';
-    return `| \`${env}\` | \`${name}\` | ${description} | \`${example}\` | ${fallback} |`;
+    const names = 'secret' in settingDefinitions[name] ? `\`${name}\`, \`${name}File\`` : `\`${name}\``;
+    return `| ${names} | \`${env}\` | ${description} | \`${example}\` | ${fallback} |`;
   });
-  const head = ['| environment | YAML | meaning | example | default |', '| --- | --- | --- | --- | --- |'];
+  const head = ['| file | environment | meaning | example | default |', '| --- | --- | --- | --- | --- |'];
   return [intro, ...head, ...rows, '', after].join('\n');
 }
 

@@ -68,7 +68,7 @@ function listening(portMin: 0 | 1): z.ZodType<Endpoint, string> {
   });
 }
 
-/** A value per region: `us=a;eu=b`, or an object in YAML. */
+/** A value per region: an object, or the short form `us=a;eu=b`. */
 function perRegion<Output>(
   value: z.ZodType<Output, unknown>,
 ): z.ZodType<ReadonlyMap<string, Output>, unknown> {
@@ -109,10 +109,10 @@ const callerName = z
   .max(callerLengthMax, `must have at most ${callerLengthMax} characters`)
   .regex(/^[\p{L}\p{M}\p{N}\p{P}\p{S} ]+$/u, 'must be letters, digits, punctuation and spaces');
 
-/** An Ed25519 key in DER, as base64: what `openssl` prints between the lines of a PEM file. */
+/** An Ed25519 key as PEM, with or without its first and last line. */
 function ed25519Key(read: (der: Uint8Array) => unknown): z.ZodType<Uint8Array, string> {
   return z.string().transform((text, context): Uint8Array => {
-    const der = Buffer.from(text, 'base64');
+    const der = Buffer.from(text.replace(/-----[A-Z ]+-----/g, ''), 'base64');
     try {
       read(der);
       return der;
@@ -197,10 +197,15 @@ interface SettingDefinition {
   readonly description: string;
   /** What the error message adds if a required setting is missing. */
   readonly ifMissing?: string;
-  /** Error messages do not show the value. */
+  /** Error messages do not show the value, and it can be in a file of its own. */
   readonly secret?: boolean;
-  /** The environment variable contains YAML or JSON. */
+  /** The environment variable, or the file of a secret, contains YAML or JSON. */
   readonly yaml?: boolean;
+}
+
+/** The example of a setting, as one types it in a shell. */
+export function exampleOf({ env, example }: SettingDefinition): string {
+  return example.includes(' ') ? `${env}='${example}'` : `${env}=${example}`;
 }
 
 /**
@@ -240,10 +245,10 @@ export const settingDefinitions = {
   },
   kafka: {
     env: 'ATOLL_KAFKA',
-    example: 'us=127.0.0.1:7450;eu=127.0.0.1:7501',
+    example: '{ us: [kafka-1:9092, kafka-2:9092], eu: kafka.eu.example.org:9094 }',
+    yaml: true,
     schema: perRegion(addresses),
-    description:
-      'Kafka brokers of every region, including this one, as reachable from here. Separate several brokers of a region with commas',
+    description: 'Kafka brokers of every region, including this one, as reachable from here',
   },
   kafkaTls: {
     env: 'ATOLL_KAFKA_TLS',
@@ -270,7 +275,8 @@ export const settingDefinitions = {
   },
   peers: {
     env: 'ATOLL_PEERS',
-    example: 'eu=127.0.0.1:7511;ap=127.0.0.1:7513',
+    example: '{ eu: atoll.eu.example.org:7420 }',
+    yaml: true,
     schema: perRegion(addresses).default(new Map()),
     description: 'gRPC addresses of the processes of every other region, as reachable from here',
   },
@@ -322,15 +328,16 @@ export const settingDefinitions = {
     secret: true,
     yaml: true,
     description:
-      'Bearer tokens of clients with their roles (`metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe` is `read` and the state of the regions, for people on call). A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries). `ATOLL_TOKENS_FILE` names a file with the same content',
+      'Bearer tokens of clients with their roles (`metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe` is `read` and the state of the regions, for people on call). A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
   },
   peerKeys: {
     env: 'ATOLL_PEER_KEYS',
-    example: 'us=<base64 of 32 random bytes>;eu=<base64 of 32 random bytes>',
+    example: '{ us: <base64 of 32 random bytes>, eu: … }',
+    yaml: true,
     schema: perRegion(macKeys),
     secret: true,
     description:
-      'Secret per region, for session tokens. All regions need the same list. To change a secret, first append the new one in all regions, separated by a comma, then put it first, then remove the old one',
+      'Secret per region, for session tokens. All regions need the same list. To change a secret, first append the new one to the list of that region, in all regions, then put it first, then remove the old one',
   },
   signingKey: {
     env: 'ATOLL_SIGNING_KEY',
@@ -338,14 +345,15 @@ export const settingDefinitions = {
     schema: ed25519Key(readSigningKey),
     secret: true,
     description:
-      'Private key of this region, with which it signs its events and calls to other regions. No other region may have it. `openssl genpkey -algorithm ed25519` creates one; the value is the text between the first and the last line',
+      'Private key of this region, with which it signs its events and calls to other regions. No other region may have it. It is an Ed25519 key as PEM, with or without the first and the last line',
   },
   publicKeys: {
     env: 'ATOLL_PUBLIC_KEYS',
-    example: 'us=MCowBQYDK2VwAyEA…;eu=MCowBQYDK2VwAyEA…',
+    example: '{ us: MCowBQYDK2VwAyEA…, eu: MCowBQYDK2VwAyEA… }',
+    yaml: true,
     schema: perRegion(publicKeys),
     description:
-      'Public key of every region, including this one, from `openssl pkey -pubout`. To change a key, first add the new one in all regions, separated by a comma. Remove the old one only when no region needs events from before the change',
+      'Public key of every region, including this one. To change a key, first add the new one to the list of that region, in all regions. Remove the old one only when no region needs events from before the change',
   },
   kafkaDriver: {
     env: 'ATOLL_KAFKA_DRIVER',
@@ -376,7 +384,8 @@ export const settingDefinitions = {
   },
   strongMembers: {
     env: 'ATOLL_STRONG_MEMBERS',
-    example: 'us=replica;eu=replica;ap=witness',
+    example: '{ us: replica, eu: replica, ap: witness }',
+    yaml: true,
     schema: perRegion(z.enum(['replica', 'witness'])).optional(),
     description:
       'First members of strong shards: a `replica` can lead a shard, a `witness` only votes. `atoll region` changes them later. Default: all regions as replicas',
