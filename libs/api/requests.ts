@@ -83,7 +83,7 @@ export const changeRequest = z
   .meta({
     id: 'ChangeRequest',
     description:
-      'One atomic change. `observed` is the version that the client read; a field with siblings requires it. For a strong type the leader rejects the change if the entity has changed since that version.',
+      'One atomic change. `observed` is the version that the client read; a field with siblings requires it. A `splice` is rejected if its text has changed since. For a strong type the leader rejects the change if the entity has changed since that version.',
   });
 export type ChangeRequest = z.output<typeof changeRequest>;
 
@@ -137,8 +137,23 @@ export const transactionRequest = z
 export type TransactionRequest = z.output<typeof transactionRequest>;
 
 export const getManyRequest = z
-  .strictObject({ ids: z.array(entityId).min(1).max(getManyIdsMax) })
+  .strictObject({
+    ids: z.array(entityId).min(1).max(getManyIdsMax),
+    texts: z
+      .record(text(fieldNameLengthMax), z.base64())
+      .optional()
+      .meta({
+        description:
+          'For one id: text fields, each with the Yjs state vector of the client as base64, or "" if it has no document. The answer has what the client lacks',
+        example: { body: '' },
+      }),
+  })
+  .refine(({ ids, texts }) => texts === undefined || ids.length === 1, {
+    message: 'texts needs exactly one id.',
+    path: ['texts'],
+  })
   .meta({ id: 'GetManyRequest' });
+export type GetManyRequest = z.output<typeof getManyRequest>;
 
 export const resolveRequest = z
   .strictObject({ operations, observed: version.optional(), note: note.optional() })
@@ -167,10 +182,8 @@ function count(min: number, max: number, fallback: number): z.ZodType<number, un
 }
 
 const limit = count(1, pageSizeMax, pageSizeDefault);
-const flag = z
-  .union([z.enum(['true', 'false']).transform((text) => text === 'true'), z.boolean()])
-  .default(false)
-  .meta({ type: 'boolean', default: false });
+const boolean = z.union([z.enum(['true', 'false']).transform((text) => text === 'true'), z.boolean()]);
+const flag = boolean.default(false).meta({ type: 'boolean', default: false });
 
 export const listQuery = z.strictObject({
   after: entityId.optional().meta({ description: 'Last id of the previous page' }),
@@ -291,6 +304,9 @@ export const changesQuery = z
       description:
         'Position of a notice, or the token of a barrier, from any region: the feed resumes after it. `beginning`: it starts at the first event. Without it, the feed starts now',
     }),
+    values: boolean
+      .optional()
+      .meta({ type: 'boolean', description: 'With false, each notice has the value null. Default: true' }),
   })
   .refine(({ type, id }) => id === undefined || type !== undefined, {
     message: 'id needs type.',

@@ -55,6 +55,18 @@ const listed = entity
       .record(z.string(), json)
       .nullable()
       .meta({ description: 'null if the entity was never written or is deleted' }),
+    texts: z
+      .record(
+        z.string(),
+        z.strictObject({
+          update: z
+            .string()
+            .meta({ description: 'What the client lacks: a Yjs update (version 1), as base64' }),
+          stateVector: z.string().meta({ description: 'Of the text in this region, as base64' }),
+        }),
+      )
+      .optional()
+      .meta({ description: 'The text fields that the request named, also of a deleted entity' }),
   })
   .meta({ id: 'ListedEntity' });
 export type ListedEntity = z.output<typeof listed>;
@@ -356,10 +368,10 @@ export const notice = z
     position: z.string().meta({ description: 'A feed resumes after this notice, in any region' }),
     type,
     id,
-    value: z
-      .record(z.string(), json)
-      .nullable()
-      .meta({ description: 'The latest value, which may contain later changes; null after a delete' }),
+    value: z.record(z.string(), json).nullable().meta({
+      description:
+        'The latest value, which may contain later changes; null after a delete, and in a feed without values',
+    }),
     version,
     seen: vector,
     changedFields: z

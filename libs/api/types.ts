@@ -130,6 +130,13 @@ export interface Problem {
   readonly progress?: { readonly done: number; readonly total: number };
 }
 
+export interface TextDifference {
+  /** What the client's document lacks: a Yjs update (version 1), as base64. */
+  readonly update: string;
+  /** Of the text in the region, as base64. */
+  readonly stateVector: string;
+}
+
 /** Result of a read. */
 export interface ListedEntity extends EntityRef {
   /** `null` if the entity was never written or is deleted. */
@@ -140,13 +147,15 @@ export interface ListedEntity extends EntityRef {
   readonly conflicts: readonly string[];
   /** True if an event of the entity is stored but cannot be applied. */
   readonly quarantined: boolean;
+  /** The text fields that the read named, also if `value` is `null`. */
+  readonly texts?: Readonly<Record<string, TextDifference>> | undefined;
   /** Upper bound on the age of changes that `value` lacks, in milliseconds; `null` if unknown. */
   readonly stalenessMs: number | null;
   /** Epoch of the leader that responded; only for strong reads. */
   readonly epoch?: string | undefined;
 }
 
-export interface EntityRead extends ListedEntity {
+export interface EntityRead extends Omit<ListedEntity, 'texts'> {
   readonly region: string;
   readonly session: string;
 }
@@ -360,7 +369,7 @@ export interface BarrierState {
 export interface Notice extends EntityRef {
   /** A feed resumes after this notice, in any region. */
   readonly position: string;
-  /** `null` after a delete. */
+  /** `null` after a delete, and in a feed without values. */
   readonly value: JsonObject | null;
   readonly version: string;
   readonly seen: Seen;

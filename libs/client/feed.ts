@@ -10,6 +10,8 @@ export interface FeedQuery {
   readonly id?: string | undefined;
   /** Position of the last processed notice, a session token, or the token of a barrier, from any region; or `beginning`. Absent: the feed starts now. */
   readonly after?: string | undefined;
+  /** With false, each notice has the value `null`; its `cause` still says if the entity is deleted. Default: true. */
+  readonly values?: boolean | undefined;
 }
 
 /**
@@ -28,7 +30,9 @@ export async function openFeed(
   query: FeedQuery,
   options: Pick<HttpCall, 'timeoutMillis' | 'signal'>,
 ): Promise<Feed> {
-  const parameters = Object.entries(query).filter((pair): pair is [string, string] => pair[1] !== undefined);
+  const parameters = Object.entries(query).flatMap(([name, value]) =>
+    value === undefined ? [] : [[name, String(value)] as const],
+  );
   const path = `/v1/changes?${new URLSearchParams(Object.fromEntries(parameters)).toString()}`;
   const stream = await connection.open({
     method: 'GET',

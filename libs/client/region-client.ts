@@ -67,7 +67,7 @@ export interface RegionClient {
   readonly url: string;
   read(entity: EntityRef, options?: CallOptions): Promise<EntityRead>;
   /** At most 500 ids. One entry per id, in the same order. */
-  readMany(type: string, ids: readonly string[], options?: CallOptions): Promise<EntityPage>;
+  readMany(type: string, ids: readonly string[], options?: ReadManyOptions): Promise<EntityPage>;
   list(type: string, page: PageQuery, options?: CallOptions): Promise<EntityPage>;
   query(type: string, query: EntityQuery, options?: CallOptions): Promise<QueryPage>;
   change(entity: EntityRef, change: Change, options: WriteOptions): Promise<WriteResult>;
@@ -107,6 +107,14 @@ export interface RegionClient {
   /** Whether the region serves requests; `undefined` if it does not respond in time. Uses a connection of its own. */
   isReady(withinMillis?: number): Promise<boolean | undefined>;
   close(): void;
+}
+
+export interface ReadManyOptions extends CallOptions {
+  /**
+   * For one id: text fields, each with the Yjs state vector of the caller's document as base64, or '' if it has none. The entity
+   * then has `texts` with what these documents lack.
+   */
+  readonly texts?: Readonly<Record<string, string>> | undefined;
 }
 
 export interface RegionClientOptions {
@@ -217,7 +225,12 @@ function reads(
     },
     readMany(type, ids, options) {
       const path = `/v1/entities/${encodeURIComponent(type)}/get`;
-      return json<EntityPage>({ method: 'POST', path, body: { ids }, ...(options ? { options } : {}) });
+      return json<EntityPage>({
+        method: 'POST',
+        path,
+        body: { ids, texts: options?.texts },
+        ...(options ? { options } : {}),
+      });
     },
     list: (type, page, options) =>
       get<EntityPage>(`/v1/entities/${encodeURIComponent(type)}?${queryOf({ ...page })}`, options),

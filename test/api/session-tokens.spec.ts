@@ -38,6 +38,6 @@ it('a request signs one session token, however many entities it reads or changes
   const operations = [{ field: 'count', op: 'increment', by: 1 }];
   const changes = ids.map((id) => ({ type: 'likes', id, kind: 'update' as const, operations }));
   expect(await signedBy(api.batch(request, changes))).toBe(1);
-  expect(await signedBy(api.getMany(request, 'likes', ids))).toBe(1);
+  expect(await signedBy(api.getMany(request, 'likes', { ids }))).toBe(1);
   expect(await signedBy(api.get(request, { type: 'likes', id: '1' }))).toBe(1);
 });

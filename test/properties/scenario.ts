@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
 import { formatDot, type Actor } from '@atoll/core/clocks/dot.js';
 import { advanceTo, hybridClockStart, tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
-import { emptyVector, includes } from '@atoll/core/clocks/version-vector.js';
+import { emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { findAllConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { unreadValues } from '@atoll/core/conflicts/unread-values.js';
 import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
@@ -37,8 +37,8 @@ interface Region {
 }
 
 export interface WriteOptions {
-  /** What the client says that it has read: nothing, or everything in the region. Default: it does not say. */
-  readonly observed?: 'nothing' | 'all';
+  /** What the client says that it has read: nothing, everything in the region, or a version. Default: it does not say. */
+  readonly observed?: 'nothing' | 'all' | VersionVector;
   /** The mutation id. A second write with the same id is a retry of the command in another region. */
   readonly as?: string;
 }
@@ -151,6 +151,10 @@ export class Scenario {
     return entityValue(this.#type, this.#region(at).state)?.it;
   }
 
+  versionAt(at: RegionName): VersionVector {
+    return this.#region(at).state.seen;
+  }
+
   /** The events of a region in the order of their arrival. */
   logAt(at: RegionName): readonly Event[] {
     return this.#region(at).log;
@@ -179,7 +183,9 @@ export class Scenario {
       dot: { actor: region.actor, seq: (context.get(region.actor) ?? 0) + 1 },
       time: { ...clock, actor: region.actor },
       context,
-      ...(observed === undefined ? {} : { observed: observed === 'all' ? context : emptyVector }),
+      ...(observed === undefined
+        ? {}
+        : { observed: observed === 'all' ? context : observed === 'nothing' ? emptyVector : observed }),
     };
     const command = {
       kind,

@@ -13,7 +13,7 @@ import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { historySteps, playHistory, sampleEntity } from '@atoll/test/properties/entity-histories.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
-import { difference, type Difference } from './difference.js';
+import { difference, hasSplice, type Difference } from './difference.js';
 
 const typeOf = (field: Field, onDelete: EntityType['onDelete'] = 'update-wins'): EntityType => ({
   name: 'law',
@@ -39,11 +39,11 @@ const valueAfter = (type: EntityType, events: readonly Event[]): JsonObject | nu
 function withChanges(type: EntityType, history: readonly Event[], { changes }: Difference): readonly Event[] {
   const events = [...history];
   let state = events.length === 0 ? emptyEntity : rebuildFromLog(type, events);
-  const observed = state.seen;
+  const read = state.seen;
   for (const operations of changes) {
     const dot = { actor: 'sa~1', seq: (state.seen.get('sa~1') ?? 0) + 1 };
     const time = { wallMillis: 1_000 + dot.seq, counter: 0, actor: dot.actor };
-    const stamp = { dot, time, context: state.seen, observed };
+    const stamp = { dot, time, context: state.seen, observed: hasSplice(operations) ? state.seen : read };
     const decided = decideChange(type, state, { kind: 'update', operations, hasObserved: true }, stamp);
     if (decided.kind === 'rejected') throw new Error(decided.detail);
     const event: Event = {

@@ -17,7 +17,7 @@ export interface LeftField {
 export interface Difference {
   /**
    * The operations of each change; no change if the entity has the wanted value. Send them in this order, each with the version of
-   * the present value as `observed`. There are several for siblings, for counters with an escrow lease, and for large values.
+   * the present value as `observed`, or with that of the change before if it has a splice. There are several for siblings, for counters with an escrow lease, and for large values.
    */
   readonly changes: readonly (readonly FieldOperation[])[];
   /** No operation concerns these fields. */
@@ -66,6 +66,11 @@ export function difference(
     .sort(([a], [b]) => a - b)
     .flatMap(([, ofRound]) => split(ofRound.map(({ operation }) => operation)));
   return { changes, left };
+}
+
+/** A splice continues the text of the change before it. It never shares a change with a further sibling. */
+export function hasSplice(operations: readonly { readonly op: string; readonly then?: unknown }[]): boolean {
+  return operations.some(({ op, then }) => (op === 'at' ? hasSplice([then as Operation]) : op === 'splice'));
 }
 
 /** Operations of different rounds go into different changes, the lowest round first. */

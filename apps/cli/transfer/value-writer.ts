@@ -10,7 +10,7 @@ import type {
 import { newMutationId, RequestRefused } from '@atoll/client';
 import type { CallOptions, RegionClient } from '@atoll/client/admin';
 import { backoffMillis, isAboutBody, retryRead } from '@atoll/client/internal';
-import { describeLeft, difference, type Difference, type LeftField } from './difference.js';
+import { describeLeft, difference, hasSplice, type Difference, type LeftField } from './difference.js';
 
 /** An entity and the value that it should get. */
 export interface Target {
@@ -241,7 +241,8 @@ function advance(
   if (changed && job.effect === 'unchanged')
     job.effect = job.target.value === null ? 'deleted' : job.wasAbsent ? 'created' : 'changed';
   const [, next, ...later] = job.changes;
-  job.changes = next === undefined ? [] : [{ ...next, ifMatch: version }, ...later];
+  const basis = hasSplice(next?.operations ?? []) && { observed: version };
+  job.changes = next === undefined ? [] : [{ ...next, ifMatch: version, ...basis }, ...later];
   if (next === undefined) finish(job);
 }
 

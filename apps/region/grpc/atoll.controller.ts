@@ -136,13 +136,16 @@ export class AtollGrpcController {
 
   @GrpcMethod('Atoll')
   getEntities(
-    { type, ids }: { readonly type: string; readonly ids: readonly string[] },
+    { type, ids, texts }: { readonly type: string; readonly ids: readonly string[]; readonly texts: object },
     metadata: Metadata,
     call: GrpcCall,
   ) {
     return this.calls.unary(metadata, call, async (context) => {
-      const request = validate(requests.getManyRequest, { ids });
-      const { body, ...rest } = await this.api.getMany(context, typeOf(type), request.ids);
+      const request = validate(requests.getManyRequest, {
+        ids,
+        ...(Object.keys(texts).length > 0 && { texts }),
+      });
+      const { body, ...rest } = await this.api.getMany(context, typeOf(type), request);
       return { ...rest, body: { ...body, entities: body.entities.map(entityMessage) } };
     });
   }

@@ -94,7 +94,7 @@ export class EntitiesController {
     @PathType() type: string,
     @ValidBody(getManyRequest) body: z.output<typeof getManyRequest>,
   ) {
-    return this.api.getMany(request, type, body.ids);
+    return this.api.getMany(request, type, body);
   }
 
   @Post('changed')

@@ -1,7 +1,17 @@
 import { formatDot, parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { OperatingError } from '@atoll/core/errors.js';
-import type { ChangedRequest, HistoryQuery, PastQuery, QueryRequest } from '@atoll/api/requests.js';
+import type { TextState } from '@atoll/core/crdt/text/text-state.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import { decodeBase64, encodeBase64 } from '@atoll/core/encoding/base64.js';
+import { unknownField } from '@atoll/core/entity/decide-change.js';
+import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import type {
+  ChangedRequest,
+  GetManyRequest,
+  HistoryQuery,
+  PastQuery,
+  QueryRequest,
+} from '@atoll/api/requests.js';
 import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
@@ -74,13 +84,18 @@ export function entityOperations(context: ApiContext) {
     async getMany(
       request: RequestContext,
       type: string,
-      ids: readonly string[],
+      { ids, texts }: GetManyRequest,
     ): Promise<Result<EntitiesResponse>> {
       assertType(context, type);
       const refs = ids.map((id) => ({ type, id }));
       const outcomes = await service.readMany(refs, readOptions(request)).catch(throwTooStale);
       const session = sessionAfter(context, request, outcomes);
-      const body = { entities: outcomes.map(listedEntity), next: null, region, session };
+      const entities = outcomes.map((outcome) =>
+        texts
+          ? { ...listedEntity(outcome), texts: textDifferences(context, outcome, texts) }
+          : listedEntity(outcome),
+      );
+      const body = { entities, next: null, region, session };
       return { body, session, ...highestStaleness(outcomes) };
     },
 
@@ -203,6 +218,37 @@ function sessionAfter(
   const [first] = outcomes;
   if (first !== undefined && outcomes.length === 1 && previous.length === 0) return first.session;
   return service.combineSessions([...previous, ...outcomes.map(({ after }) => after)]);
+}
+
+/** @throws OperatingError invalid_request, level_not_available, unknown_field */
+function textDifferences(
+  { types }: ApiContext,
+  { entity, fields }: ReadOutcome,
+  stateVectors: Readonly<Record<string, string>>,
+): ListedEntity['texts'] {
+  const type = types.get(entity.type);
+  assert(type !== undefined, 'the type of an entity that was read is known');
+  if (fields === undefined)
+    throw new OperatingError('level_not_available', 'A strong read has no texts. Read them at level quorum.');
+  const refusal = (code: ErrorCode, name: string, detail: string): OperatingError =>
+    new OperatingError(code, detail, { fields: [{ path: `/texts/${name}`, code, detail }] });
+  const differences = Object.entries(stateVectors).map(([name, base64]) => {
+    const policy = type.fields.get(name)?.policy;
+    if (policy === undefined) throw refusal('unknown_field', name, unknownField(type, name));
+    if (policy.name !== 'text') throw refusal('invalid_request', name, `${type.name}.${name} is no text.`);
+    const { content } = (fields.get(name) ?? policy.initial()) as TextState;
+    const stateVector = decodeBase64(base64);
+    const difference = stateVector && content.differenceFrom(stateVector);
+    if (!difference)
+      throw refusal(
+        'invalid_request',
+        name,
+        `Expected the result of Y.encodeStateVector for ${name}, as base64.`,
+      );
+    const { update, stateVector: present } = difference;
+    return [name, { update: encodeBase64(update), stateVector: encodeBase64(present) }] as const;
+  });
+  return Object.fromEntries(differences);
 }
 
 function listedEntity(outcome: ReadOutcome): ListedEntity {

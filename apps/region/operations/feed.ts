@@ -13,6 +13,8 @@ export interface FeedQuery {
   readonly type?: string | undefined;
   readonly id?: string | undefined;
   readonly after?: string | undefined;
+  /** Default: true. */
+  readonly values?: boolean | undefined;
 }
 
 /** The change feed, and barriers, which let a client wait until a region has caught up. */
@@ -29,7 +31,7 @@ export function feedOperations(context: ApiContext) {
      */
     follow(
       { caller }: RequestContext,
-      { type, id, after }: FeedQuery,
+      { type, id, after, values = true }: FeedQuery,
       deliver: (notice: NoticeResponse) => Promise<void>,
     ): RunningFeed {
       if (type !== undefined) assertType(context, type);
@@ -44,7 +46,9 @@ export function feedOperations(context: ApiContext) {
         ...(id === undefined ? {} : { id }),
         ...(after === undefined ? {} : { after }),
       };
-      const feed = service.changes(query, (notice) => deliver(noticeResponse(notice)));
+      const feed = service.changes(query, (notice) =>
+        deliver(noticeResponse(values ? notice : { ...notice, value: undefined })),
+      );
       open.add(feed);
       const forget = (): void => {
         open.delete(feed);

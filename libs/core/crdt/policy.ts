@@ -116,8 +116,21 @@ export interface DecisionStamp {
   readonly time: HybridTimestamp;
   /** True if the client sent the version it had read (`observed`). */
   readonly hasObserved: boolean;
+  /** Absent unless the entity has events that `observed` lacks. */
+  readonly unreadEvents?: UnreadEvents | undefined;
   /** Default: `noClusterView`. */
   readonly cluster?: ClusterView;
+}
+
+/** The events of an entity that a client had not read when it made its operation. */
+export interface UnreadEvents {
+  /**
+   * True if the last of these commands of an actor is unread, or a copy of any of them. The range may contain commands that
+   * changed other fields.
+   */
+  readonly includesAny: (actor: Actor, seqs: { readonly first: number; readonly last: number }) => boolean;
+  /** True if one of the events may be a delete of the entity, or the removal of a map key. */
+  readonly mayRemove: boolean;
 }
 
 export interface Rejection {

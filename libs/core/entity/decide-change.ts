@@ -2,7 +2,7 @@ import { assert } from '../encoding/assert.js';
 import type { JsonObject } from '../encoding/json.js';
 import { regionOf, type Dot } from '../clocks/dot.js';
 import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
-import { covers, type VersionVector } from '../clocks/version-vector.js';
+import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
 import type { FieldChange } from '../events/event.js';
 import { stampOfEvent, stampChange } from '../crdt/duplicates.js';
 import type { EntityState } from './entity-state.js';
@@ -16,6 +16,7 @@ import {
   type Operation,
   type ClusterView,
   type Rejection,
+  type UnreadEvents,
 } from '../crdt/policy.js';
 
 /** A client's operation on one field: `{ field, op, … }`. */
@@ -91,7 +92,8 @@ export function decideChange(
   }
   if (command.kind === 'delete') return decideDelete(command, exists);
   const { dot, time, cluster = noClusterView } = stamp;
-  const decisionStamp: DecisionStamp = { dot, time, hasObserved: command.hasObserved, cluster };
+  const unreadEvents = stamp.observed && findUnread(state, stamp.observed);
+  const decisionStamp: DecisionStamp = { dot, time, hasObserved: command.hasObserved, unreadEvents, cluster };
   const commandStamp = stampOfEvent(stamp, state.copies);
   /** Field states after the previous operations, for later operations on the same field. */
   let newStates: Map<string, unknown> | undefined;
@@ -140,6 +142,21 @@ export function decideChange(
     changes.push({ field: name, policyVersion: policy.version, change: policy.writeChange(decided.change) });
   }
   return { kind: 'accepted', changes, hasEffect };
+}
+
+function findUnread(
+  { seen, copies, deletes }: EntityState,
+  observed: VersionVector,
+): UnreadEvents | undefined {
+  if (covers(observed, seen)) return undefined;
+  const isUnread = (dot: Dot): boolean => includes(seen, dot) && !includes(observed, dot);
+  const withUnreadCopy = [...copies.values()].filter((dots) => dots.some(isUnread)).flat();
+  return {
+    includesAny: (actor, { first, last }) =>
+      isUnread({ actor, seq: last }) ||
+      withUnreadCopy.some((dot) => dot.actor === actor && dot.seq >= first && dot.seq <= last),
+    mayRemove: deletes.some(isUnread),
+  };
 }
 
 function findNextOn(operations: readonly FieldOperation[], field: string, from: number): number {

@@ -198,6 +198,8 @@ export interface ReadOutcome {
   /** `undefined` if the entity was never written or is deleted. */
   readonly value: JsonObject | undefined;
   readonly seen: VersionVector;
+  /** The states of the fields that have changes. Absent for strong reads and reads of the past. */
+  readonly fields?: ReadonlyMap<string, unknown>;
   /** What the client knows after this read. */
   readonly after: SessionCursors;
   /** Session token that covers `after`. */

@@ -72,6 +72,10 @@ export class ReadResult implements ReadOutcome {
     this.stalenessMillis = parts.staleness.age(read.sinceMillis);
   }
 
+  get fields(): ReadonlyMap<string, unknown> {
+    return this.read.state.fields;
+  }
+
   get after(): SessionCursors {
     return sessionAfter(this.read);
   }

@@ -186,7 +186,10 @@ function decide<Inner, InnerChange>(
   if (read.kind === 'rejected') return read;
   if (read.kind === 'remove') return { kind: 'accepted', change: read };
   const { key, then } = read;
-  const decision = inner.decide(state.get(key)?.inner ?? inner.initial(), then, stamp);
+  // The state does not say which event removed a key.
+  const unreadEvents = stamp.unreadEvents && { ...stamp.unreadEvents, mayRemove: true };
+  const innerStamp = unreadEvents ? { ...stamp, unreadEvents } : stamp;
+  const decision = inner.decide(state.get(key)?.inner ?? inner.initial(), then, innerStamp);
   if (decision.kind === 'rejected') return { ...decision, path: `/then${decision.path}` };
   return { kind: 'accepted', change: { kind: 'at', key, then: decision.change } };
 }

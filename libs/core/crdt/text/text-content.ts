@@ -1,13 +1,16 @@
 import {
   applyUpdate,
   ContentString,
+  decodeStateVector,
   Doc,
   encodeStateAsUpdate,
+  encodeStateVector,
   findIndexSS,
   getState,
   Item,
   type Text,
 } from 'yjs';
+import { idsFrom, type IdRanges } from './id-ranges.js';
 import { holdsMisplaced } from './text-placement.js';
 import {
   charactersOf,
@@ -34,6 +37,13 @@ interface CachedChecks {
   result?: UpdateCheck;
   /** The value after the update. Weak, so that a reference to an old value does not keep all later ones in memory. */
   next?: WeakRef<TextContent>;
+}
+
+export interface TextDifference {
+  /** A yjs update, version 1. */
+  readonly update: Uint8Array;
+  /** Of the whole text. */
+  readonly stateVector: Uint8Array;
 }
 
 /**
@@ -81,6 +91,27 @@ export class TextContent {
   /** The whole document as one yjs update (version 1). */
   get bytes(): Uint8Array {
     return (this.#bytes ??= encodeStateAsUpdate(this.document));
+  }
+
+  /** Of all items, deleted ones included. */
+  get ids(): IdRanges {
+    const { store } = this.document;
+    return idsFrom(
+      [...store.clients.keys()].map((client) => ({ client, clocks: [0, getState(store, client)] })),
+    );
+  }
+
+  /**
+   * What a yjs document with this state vector lacks. As always in yjs, that includes all deletions.
+   *
+   * @param stateVector encoded by yjs; no bytes for an empty document
+   * @returns `undefined` if the bytes are no state vector
+   */
+  differenceFrom(stateVector: Uint8Array): TextDifference | undefined {
+    if (stateVector.length > 0 && !isStateVector(stateVector)) return undefined;
+    const { document } = this;
+    const update = stateVector.length === 0 ? this.bytes : encodeStateAsUpdate(document, stateVector);
+    return { update, stateVector: encodeStateVector(document) };
   }
 
   /** Estimate of its memory with the document, the text and the bytes, which each read or write creates. */
@@ -140,6 +171,14 @@ export const emptyContent = new TextContent(emptyUpdate);
 
 function rootOf(document: Doc): Text {
   return document.getText(textRoot);
+}
+
+function isStateVector(bytes: Uint8Array): boolean {
+  try {
+    return [...decodeStateVector(bytes).values()].every(Number.isSafeInteger);
+  } catch {
+    return false;
+  }
 }
 
 function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {

@@ -12,7 +12,7 @@ import {
   removeFromTotals,
   type ActorTotals,
 } from '../actor-totals.js';
-import { needsRebuild, type NeedsRebuild, type StampedChange } from '../policy.js';
+import { needsRebuild, type NeedsRebuild, type StampedChange, type UnreadEvents } from '../policy.js';
 import {
   decodeDot,
   encodeDot,
@@ -222,6 +222,18 @@ function withChange(
 function withDeleted(content: TextContent, ids: IdRanges): TextContent {
   const deletion = deletionOf(ids);
   return deletion === undefined ? content : content.updated(deletion);
+}
+
+/** True if the text may differ from the one that a client has read. */
+export function hasUnreadChange(state: TextState, unread: UnreadEvents): boolean {
+  for (const [actor, seqs] of state.contributions) if (unread.includesAny(actor, seqs)) return true;
+  return unread.mayRemove && hasRemovedItems(state);
+}
+
+/** A removed change leaves no contribution, but its items stay in the document. */
+function hasRemovedItems({ contributions, content }: TextState): boolean {
+  const contributed = [...contributions.values()].map(({ total }) => total).reduce(unionOfIds, noIds);
+  return withoutIds(content.ids, contributed).size > 0;
 }
 
 /** Deletes the items of removed changes. */

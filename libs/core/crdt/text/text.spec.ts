@@ -452,3 +452,59 @@ describe('text within a map', () => {
 function countOf(value: number): readonly number[] {
   return value < 128 ? [value] : [128 + (value % 128), ...countOf(Math.floor(value / 128))];
 }
+
+describe('a splice that is based on an earlier version', () => {
+  const at = (key: string, then: Operation): Operation => ({ op: 'at', key, then });
+
+  it('is refused after a change that only deleted characters', () => {
+    const story = scenario(text()).write('eu', splice(0, 0, 'no tea'));
+    const observed = story.versionAt('eu');
+    story
+      .send('eu', 'us')
+      .write('us', splice(0, 3, ''))
+      .heal();
+    story.write('eu', splice(3, 0, 'green '), { observed }).thenRejected('precondition_failed', '/index');
+  });
+
+  it('is refused after a delete of the entity that left a concurrent part of the text', () => {
+    const story = scenario(text())
+      .write('eu', splice(0, 0, 'one '))
+      .send('eu', 'us')
+      .send('eu', 'ap');
+    const observed = story.write('us', splice(4, 0, 'two three')).versionAt('us');
+    story.delete('ap').heal().thenEverywhere('two three');
+    story.write('us', splice(4, 3, '2'), { observed }).thenRejected('precondition_failed', '/index');
+  });
+
+  it('is refused after the removal of its map key that left a concurrent part of the text', () => {
+    const story = scenario(addWinsMap(text()))
+      .write('eu', at('a', splice(0, 0, 'one ')))
+      .heal();
+    const observed = story.write('us', at('a', splice(4, 0, 'two three'))).versionAt('us');
+    story.write('ap', { op: 'remove', key: 'a' }).heal().thenEverywhere({ a: 'two three' });
+    story
+      .write('us', at('a', splice(4, 3, '2')), { observed })
+      .thenRejected('precondition_failed', '/then/index');
+  });
+
+  it('is refused after a later copy of a command has moved its characters', () => {
+    const story = scenario(text())
+      .write('eu', splice(0, 0, 'cd'))
+      .heal();
+    story.write('us', splice(0, 0, 'ab')).write('ap', splice(2, 0, '!'), { as: 'retried' });
+    const observed = story.send('us', 'eu').send('ap', 'eu').thenAt('eu', 'abcd!').versionAt('eu');
+    story
+      .write('us', splice(2, 0, '!'), { as: 'retried' })
+      .heal()
+      .thenEverywhere('ab!cd');
+    story.write('eu', splice(2, 2, ''), { observed }).thenRejected('precondition_failed', '/index');
+  });
+
+  it('is accepted after a change of another key, and may follow a splice of its own command', () => {
+    const story = scenario(addWinsMap(text())).write('eu', at('a', splice(0, 0, 'tea')));
+    const observed = story.versionAt('eu');
+    story.write('eu', at('b', splice(0, 0, 'milk')));
+    story.write('eu', [at('a', splice(0, 0, 'green ')), at('a', splice(9, 0, '!'))], { observed });
+    story.thenAt('eu', { a: 'green tea!', b: 'milk' });
+  });
+});

@@ -17,6 +17,7 @@ import {
   decodeText,
   emptyText,
   encodeText,
+  hasUnreadChange,
   rebuildText,
   removeFromText,
   type TextChange,
@@ -27,7 +28,8 @@ import { readTextUpdate, textRoot, updateBytesMax } from './text-update.js';
 /**
  * A plain text for concurrent editing: a yjs document with the root `getText('text')`.
  *
- * Clients without yjs send `splice`, which the region turns into a yjs update with a client id of its own. Clients with a
+ * Clients without yjs send `splice`, which the region turns into a yjs update with a client id of its own. Its index means
+ * another place in a changed text, so it is refused if the text has changed since the observed version. Clients with a
  * yjs document send `update` (version 1, base64). The event always carries the update, so all regions apply the same items.
  *
  * A field has one document for ever. So two regions that write the first characters at the same time keep both, one after
@@ -106,9 +108,18 @@ function isRegionClient(client: number): boolean {
   return client >= regionClientMin;
 }
 
-function decideSplice(state: TextState, operation: Operation, { dot }: DecisionStamp): Decision<TextChange> {
+function decideSplice(
+  state: TextState,
+  operation: Operation,
+  { dot, unreadEvents }: DecisionStamp,
+): Decision<TextChange> {
   const splice = readSplice(operation, dot.actor);
   if ('code' in splice) return splice;
+  if (unreadEvents && hasUnreadChange(state, unreadEvents)) {
+    const detail =
+      'The text has changed since the observed version. Read it again, and compute the splice from that.';
+    return { kind: 'rejected', code: 'precondition_failed', detail, path: '/index' };
+  }
   const bytes = spliceToUpdate(state.content, splice);
   if (bytes === 'beyond') return outOfRange('/index', 'The splice extends beyond the end of the text.');
   if (bytes === 'within') return invalidValue('/index', 'The splice starts or ends within a surrogate pair.');

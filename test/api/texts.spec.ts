@@ -1,0 +1,131 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { applyUpdate, Doc, encodeStateAsUpdate, encodeStateVector } from 'yjs';
+import { createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { newMutationId } from '@atoll/client';
+import type { FieldOperation } from '@atoll/api/types.js';
+import { counter, defineAtoll, entity, text } from '@atoll/schema';
+import { GrpcTestClient } from './grpc-client.js';
+import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
+
+const fields = { body: text(), views: counter() };
+const declaration = defineAtoll({
+  entities: { note: entity({ fields }), contract: entity({ fields, consistency: 'strong' }) },
+});
+
+let servers: MemoryApiServers;
+let us: RegionClient;
+let grpc: GrpcTestClient;
+beforeAll(async () => {
+  servers = await MemoryApiServers.started([], { us: declaration, eu: declaration });
+  const listening = await servers.listen('us');
+  us = createRegionClient({ region: 'us', url: listening.base });
+  grpc = new GrpcTestClient(listening.grpc);
+}, apiServerStartMillisMax);
+afterAll(async () => {
+  grpc?.close();
+  us?.close();
+  await servers?.stop();
+}, apiServerStartMillisMax);
+
+const base64 = (bytes: Uint8Array) => Buffer.from(bytes).toString('base64');
+const splice = (index: number, remove: number, insert: string) =>
+  ({ field: 'body', op: 'splice', index, delete: remove, insert }) as const;
+const change = (id: string, operation: FieldOperation, observed?: string) =>
+  us.change({ type: 'note', id }, { operations: [operation], observed }, { mutationId: newMutationId('us') });
+const bodyOf = async (id: string) => (await us.read({ type: 'note', id })).value?.body;
+
+/** Applies what the document lacks, and returns the answer. */
+async function catchUp(id: string, doc: Doc) {
+  const { entities } = await us.readMany('note', [id], { texts: { body: base64(encodeStateVector(doc)) } });
+  const { update, stateVector } = entities[0]!.texts!.body!;
+  applyUpdate(doc, Buffer.from(update, 'base64'));
+  return { update, stateVector, value: entities[0]!.value };
+}
+
+describe('a splice with an observed version', () => {
+  it('is refused if the text has changed since', async () => {
+    const { version } = await change('friday', splice(0, 0, 'Do not ship on Friday'));
+    await change('friday', splice(0, 0, 'Note: '), version);
+
+    await expect(change('friday', splice(15, 6, 'Monday'), version)).rejects.toMatchObject({
+      code: 'precondition_failed',
+    });
+    expect(await bodyOf('friday')).toBe('Note: Do not ship on Friday');
+  });
+
+  it('lands where its writer saw it if only another field has changed', async () => {
+    const { version } = await change('monday', splice(0, 0, 'Do not ship on Friday'));
+    await change('monday', { field: 'views', op: 'increment', by: 1 });
+
+    await change('monday', splice(15, 6, 'Monday'), version);
+    expect(await bodyOf('monday')).toBe('Do not ship on Monday');
+  });
+});
+
+describe('a read with texts', () => {
+  it('returns only what the document lacks, and the state vector of the region', async () => {
+    const doc = new Doc();
+    await change('long', splice(0, 0, 'a'.repeat(3_000)));
+    await catchUp('long', doc);
+    await change('long', splice(1, 2_998, 'tea'));
+
+    const { update, stateVector, value } = await catchUp('long', doc);
+    expect([doc.getText('text').toString(), value?.body]).toEqual(['ateaa', 'ateaa']);
+    expect(update.length).toBeLessThan(100);
+    expect(stateVector).toBe(base64(encodeStateVector(doc)));
+  });
+
+  it('returns the document of a deleted entity, so that an editor can continue', async () => {
+    const doc = new Doc();
+    await change('gone', splice(0, 0, 'old'));
+    await catchUp('gone', doc);
+    await us.remove({ type: 'note', id: 'gone' }, { mutationId: newMutationId('us') });
+
+    const { value, stateVector } = await catchUp('gone', doc);
+    expect([value, doc.getText('text').toString()]).toEqual([null, '']);
+    doc.getText('text').insert(0, 'new');
+    const update = base64(encodeStateAsUpdate(doc, Buffer.from(stateVector, 'base64')));
+    await change('gone', { field: 'body', op: 'update', update });
+    expect(await bodyOf('gone')).toBe('new');
+  });
+
+  it('gives the same answer over gRPC, also for an entity that was never written', async () => {
+    await change('both', splice(0, 0, 'tea'));
+    for (const id of ['both', 'never']) {
+      const request = { type: 'note', ids: [id], texts: { body: '' } };
+      const { entities } = await us.readMany('note', [id], { texts: request.texts });
+      const { message } = await grpc.call('getEntities', request);
+      expect(message).toMatchObject({ entities: [{ texts: { body: entities[0]!.texts!.body! } }] });
+    }
+  });
+
+  it.each([
+    ['two ids', ['1', '2'], { body: '' }, 'invalid_request'],
+    ['an unknown field', ['1'], { title: '' }, 'unknown_field'],
+    ['a field that is no text', ['1'], { views: '' }, 'invalid_request'],
+    ['text that is no base64', ['1'], { body: '!' }, 'invalid_request'],
+    [
+      'a state vector that ends early',
+      ['1'],
+      { body: base64(Uint8Array.of(255, 255, 255, 7, 1)) },
+      'invalid_request',
+    ],
+  ])('refuses %s', async (_, ids, texts, code) => {
+    await expect(us.readMany('note', ids, { texts })).rejects.toMatchObject({ code });
+  });
+
+  it('refuses the level strong, whose answer comes from another region', async () => {
+    const read = us.readMany('contract', ['1'], { texts: { body: '' }, consistency: 'strong' });
+    await expect(read).rejects.toMatchObject({ code: 'level_not_available' });
+  });
+});
+
+it('a feed without values still has the version, and says that an entity is deleted', async () => {
+  const feed = await us.changes({ type: 'note', id: 'fed', values: false });
+  const notices = feed[Symbol.asyncIterator]();
+  const { version } = await change('fed', splice(0, 0, 'tea'));
+  expect((await notices.next()).value).toMatchObject({ value: null, version, cause: 'local' });
+  await us.remove({ type: 'note', id: 'fed' }, { mutationId: newMutationId('us') });
+  expect((await notices.next()).value).toMatchObject({ value: null, cause: 'deleted' });
+  feed.stop();
+});
