@@ -10,6 +10,7 @@ import {
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
 import type { IndexProgress } from '@atoll/engine/ports/entity-indexes.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import {
@@ -64,6 +65,7 @@ export interface IndexRecord {
 }
 
 export interface MemoryDatabaseOptions {
+  readonly system?: string;
   readonly region: string;
   readonly actor: Actor;
   readonly shards: number;
@@ -107,7 +109,8 @@ export class MemoryDatabase {
   checkedServerStart = 0;
 
   constructor(options: MemoryDatabaseOptions) {
-    this.identity = { region: options.region, actor: options.actor, shards: options.shards };
+    const { system = defaultSystem, region, actor, shards } = options;
+    this.identity = { system, region, actor, shards };
     this.nowMillis = options.nowMillis;
     this.shards = Array.from({ length: options.shards }, emptyShard);
   }

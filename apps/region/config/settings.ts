@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { callerLengthMax } from '@atoll/core/events/event.js';
 import { shardsDefault, shardsMax } from '@atoll/core/events/sharding.js';
+import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
 import { heapBytesMin } from '@atoll/engine/ports/limits.js';
 import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js';
 import { readPublicKey, readSigningKey } from '@atoll/adapters/system/record-auth.js';
@@ -46,6 +47,12 @@ const retentionHoursMax = 24 * 366;
 const regionName = z
   .string()
   .regex(/^[a-z0-9][a-z0-9-]{0,31}$/, 'must be 1 to 32 of a-z, 0-9 and -, starting with a letter or digit');
+
+/** `us`, or `production/us` for a region of another system. */
+const copiedRegion = z.string().refine((text) => {
+  const names = text.split('/');
+  return names.length <= 2 && names.every((name) => regionName.safeParse(name).success);
+}, 'must be REGION or SYSTEM/REGION');
 
 const hostPort = /^(\[[0-9a-fA-F:.]+\]|[^\s:/[\]]+):(\d{1,5})$/;
 
@@ -215,6 +222,13 @@ export function exampleOf({ env, example }: SettingDefinition): string {
  * involve several settings are in read-settings.ts.
  */
 export const settingDefinitions = {
+  system: {
+    env: 'ATOLL_SYSTEM',
+    example: 'production',
+    schema: regionName.default(defaultSystem),
+    description:
+      'Name of the system: the same in all of its regions, and another one in each further system, such as staging. It is part of the topics, the signatures and the databases, so [systems stay apart](deployment.md#several-systems) even if they share servers and keys. It cannot change',
+  },
   region: {
     env: 'ATOLL_REGION',
     example: 'us',
@@ -239,9 +253,9 @@ export const settingDefinitions = {
   copyOf: {
     env: 'ATOLL_COPY_OF',
     example: 'us',
-    schema: regionName.optional(),
+    schema: copiedRegion.optional(),
     description:
-      'The database is a copy of that of this region, for example by `pg_basebackup` or `pg_dump`. At the first start it becomes the database of `ATOLL_REGION`, which then fetches only what it lacks. Later it has no effect',
+      'The database is a copy of that of this region, for example by `pg_basebackup` or `pg_dump`. Write `production/us` for a region of another system. At the first start it becomes the database of `ATOLL_REGION` in `ATOLL_SYSTEM`, which then fetches only what it lacks. Later it has no effect',
   },
   kafka: {
     env: 'ATOLL_KAFKA',

@@ -28,6 +28,7 @@ function createTransport(settings: Settings, processId: string, telemetry: Telem
   const { region, shards, kafka, kafkaDriver, kafkaSecurity, kafkaReplicationFactor } = settings;
   return new KafkaTransport({
     driver: kafkaDriver,
+    system: settings.system,
     region,
     brokers: Object.fromEntries(kafka),
     security: Object.fromEntries(kafkaSecurity),

@@ -40,7 +40,7 @@ export class PeerKeys implements OnModuleInit {
     @Inject(SETTINGS) private readonly settings: Settings,
     private readonly log: PostgresEventLog,
   ) {
-    this.keys = keysOf(settings, settings.region, []);
+    this.keys = keysOf(settings, settings, []);
   }
 
   /** @throws LogUnavailable */
@@ -51,15 +51,16 @@ export class PeerKeys implements OnModuleInit {
 
   /** Uses the keys of these settings, and the current process secrets of the database. @throws LogUnavailable */
   async replace(next: Settings): Promise<void> {
-    this.keys = keysOf(next, this.settings.region, await this.log.processSecrets());
+    this.keys = keysOf(next, this.settings, await this.log.processSecrets());
   }
 }
 
-function keysOf(settings: Settings, region: string, processes: CallSecrets['processes']): Keys {
+/** The system and the region are those of the start, whatever later settings say. */
+function keysOf(settings: Settings, { system, region }: Settings, processes: CallSecrets['processes']): Keys {
   return {
     records: createRecordAuth(settings),
-    tokens: createTokenAuth({ region, keys: settings.peerKeys }),
-    calls: { regions: sharedSecrets(settings), processes },
+    tokens: createTokenAuth({ system, region, keys: settings.peerKeys }),
+    calls: { regions: sharedSecrets(settings, system), processes },
     fingerprints: keyFingerprints({ ...settings, region }),
   };
 }

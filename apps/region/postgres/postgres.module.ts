@@ -46,7 +46,7 @@ export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
 
 /** Leaves no connection open if it fails. @throws DatabaseRefused; LogUnavailable after `databaseMillisMax` */
 async function openLog(
-  { postgresUrl: url, region, shards, standby, copyOf }: Settings,
+  { postgresUrl: url, system, region, shards, standby, copyOf }: Settings,
   types: EntityTypes,
   processId: string,
   { log, restart }: ProcessHost,
@@ -56,6 +56,7 @@ async function openLog(
     try {
       return await openPostgresEventLog({
         url,
+        system,
         region,
         shards,
         standby,

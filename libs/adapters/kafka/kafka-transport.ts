@@ -15,7 +15,7 @@ import { ProducerConnection } from './producer-connection.js';
 import { limits, type KafkaLog, type KafkaSettings } from './settings.js';
 import { KafkaSubscription, type StartOffsets } from './subscription.js';
 import {
-  controlTopic,
+  controlTopicOf,
   controlTopicShape,
   ensureTopics,
   eventTopicShape,
@@ -70,7 +70,7 @@ export class KafkaTransport implements Transport {
     if (records.length === 0) return;
     const isLocal = cluster === this.#settings.region;
     try {
-      await this.#producer(cluster, `${connection}`, topicOf(this.#settings.region)).publish(records);
+      await this.#producer(cluster, `${connection}`, this.#ownTopic).publish(records);
       if (isLocal) this.#isLocalClusterUp = true;
     } catch (error) {
       if (isLocal) this.#isLocalClusterUp = false;
@@ -80,7 +80,7 @@ export class KafkaTransport implements Transport {
   }
 
   async writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
-    const producer = this.#producer(this.#settings.region, 'control', controlTopic);
+    const producer = this.#producer(this.#settings.region, 'control', controlTopicOf(this.#settings.system));
     await producer.publish([{ shard: 0, key, value, proof: signature }]);
   }
 
@@ -97,6 +97,7 @@ export class KafkaTransport implements Transport {
     );
     const subscription = new KafkaSubscription({
       driver: this.#driver,
+      system: this.#settings.system,
       region,
       cluster: this.#clusterOf(region),
       topics: origins.map((origin) => eventTopicShape(this.#settings, origin)),
@@ -117,11 +118,11 @@ export class KafkaTransport implements Transport {
   }
 
   lastOwnRecords(): Promise<readonly IncomingRecord[]> {
-    return this.#lastRecordsOf(topicOf(this.#settings.region));
+    return this.#lastRecordsOf(this.#ownTopic);
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
-    return (await this.#lastRecordsOf(controlTopic))[0];
+    return (await this.#lastRecordsOf(controlTopicOf(this.#settings.system)))[0];
   }
 
   async #lastRecordsOf(topic: string): Promise<readonly IncomingRecord[]> {
@@ -236,6 +237,10 @@ export class KafkaTransport implements Transport {
     const shapes = origins.map((origin) => eventTopicShape(this.#settings, origin));
     if (isLocal) shapes.push(controlTopicShape(this.#settings));
     return ensureTopics(this.#driver, this.#clusterOf(cluster), shapes);
+  }
+
+  get #ownTopic(): string {
+    return topicOf(this.#settings.region, this.#settings.system);
   }
 
   get #driver(): KafkaDriver {

@@ -4,6 +4,8 @@ export type KafkaDriverName = 'kafkajs' | 'platformatic';
 
 export interface KafkaSettings {
   readonly driver: KafkaDriverName;
+  /** Part of the names of topics and consumer groups. Absent: the default. */
+  readonly system?: string;
   /** The region of this process. */
   readonly region: string;
   /** Per region, including this one: the addresses of its brokers, `host:port`, as this process reaches them. */

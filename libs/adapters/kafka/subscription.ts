@@ -18,6 +18,7 @@ export type StartOffsets = Parameters<Transport['subscribe']>[0];
 
 export interface SubscriptionOptions {
   readonly driver: KafkaDriver;
+  readonly system: string | undefined;
   /** The region of the cluster, for the log. */
   readonly region: string;
   readonly cluster: Cluster;
@@ -85,7 +86,7 @@ export class KafkaSubscription implements Subscription {
 
   /** Whether the cluster is known to have records of the region and shard that are not delivered yet. */
   isBehind(origin: string, shard: number): boolean {
-    const key = partitionKey(topicOf(origin), shard);
+    const key = partitionKey(topicOf(origin, this.#options.system), shard);
     return (this.#ends.get(key) ?? 0n) > (this.#next.get(key) ?? 0n) || this.#queue.has(origin, shard);
   }
 

@@ -1,4 +1,4 @@
-import { topicOf } from '@atoll/engine/ports/transport.js';
+import { kafkaPrefixOf, topicOf } from '@atoll/engine/ports/transport.js';
 import type { Cluster } from './cluster.js';
 import type { KafkaDriver, TopicShape } from './driver.js';
 import { limits, type KafkaSettings } from './settings.js';
@@ -7,25 +7,25 @@ import { limits, type KafkaSettings } from './settings.js';
 const defaultReplicationFactor = -1;
 
 /** Holds heartbeats for external consumers, and for the check after a start of Postgres. */
-export const controlTopic = 'atoll.control';
+export function controlTopicOf(system: string | undefined): string {
+  return `${kafkaPrefixOf(system)}control`;
+}
 
 /** A few days of heartbeats. Kafka deletes a segment only if this much remains. */
 const controlTopicBytes = 1024 ** 3;
 
-const eventTopicPrefix = topicOf('');
-
 /** The region of an event topic; `undefined` for other topics. */
 export function originOf(topic: string): string | undefined {
-  return topic.startsWith(eventTopicPrefix) ? topic.slice(eventTopicPrefix.length) : undefined;
+  return /\.events\.([^.]+)$/.exec(topic)?.[1];
 }
 
 export function eventTopicShape(settings: KafkaSettings, origin: string): TopicShape {
-  return topicShape(settings, topicOf(origin), settings.shards);
+  return topicShape(settings, topicOf(origin, settings.system), settings.shards);
 }
 
 /** Limited by size, not by time: a region that was stopped for weeks needs its last heartbeat as evidence (PROTOCOL §9). */
 export function controlTopicShape(settings: KafkaSettings): TopicShape {
-  const shape = topicShape(settings, controlTopic, 1);
+  const shape = topicShape(settings, controlTopicOf(settings.system), 1);
   const retention = { 'retention.ms': '-1', 'retention.bytes': String(controlTopicBytes) };
   return { ...shape, config: { ...shape.config, ...retention } };
 }

@@ -95,6 +95,20 @@ describe('the identity of a region', () => {
     await expect(open({ region: 'us' })).rejects.toThrow(/'eu'.*'us'/);
   });
 
+  test('rejects another system, unless the database is a copy and the setting names its system', async () => {
+    const original = await open({ system: 'production' });
+    await expect(open({ system: 'staging' })).rejects.toThrow(/'production'.*'staging'.*=production\/eu$/);
+    await expect(open({ system: 'staging', copyOf: 'eu' })).rejects.toThrow(/belongs to system/);
+    const asCopy = { system: 'staging', copyOf: 'production/eu' };
+    await expect(open(asCopy)).rejects.toThrow(/itself, and no copy/);
+
+    await sql.query('update atoll.region_identity set database_oid = 1');
+    const { identity } = await open(asCopy);
+    expect(identity).toMatchObject({ system: 'staging', region: 'eu' });
+    expect(identity.actor).not.toBe(original.identity.actor);
+    expect((await open(asCopy)).identity).toEqual(identity);
+  });
+
   test.each(['none', 'synchronous'] as const)(
     'needs another actor in a database that was restored or copied, with standby %s (INV-8)',
     async (standby) => {

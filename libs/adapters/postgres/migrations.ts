@@ -381,6 +381,10 @@ begin
 end $$;
 `;
 
+const systemName = `
+alter table atoll.region_identity add column system text not null default 'default';
+`;
+
 export const migrations: readonly Migration[] = [
   { number: 1, name: `initial schema, format ${storedFormat}`, sql: tables + views },
   { number: 2, name: 'process secrets', sql: processSecrets },
@@ -389,6 +393,7 @@ export const migrations: readonly Migration[] = [
   { number: 5, name: 'successions', sql: successions },
   { number: 6, name: 'values without defaults', sql: parsedValues + valuesWithoutDefaults },
   { number: 7, name: 'indexes', sql: indexes },
+  { number: 8, name: 'name of the system', sql: systemName },
 ];
 
 /** What the database records about an applied step. It differs if the step was changed later. */

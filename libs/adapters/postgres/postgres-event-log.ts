@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { ClientBase } from 'pg';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
 import type { EventLog, RegionIdentity } from '@atoll/engine/ports/event-log.js';
 import type { RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import { assertCommitRules } from '@atoll/engine/ports/shard-commit-rules.js';
@@ -35,6 +36,8 @@ import { createTypeViews, type TypeViews, type ViewedType } from './type-views.j
 export interface PostgresEventLogOptions {
   /** `postgres://user:password@host:port/database` */
   readonly url: string;
+  /** Stored when the database is created, like the region. */
+  readonly system?: string;
   readonly region: string;
   /** Stored when the database is created. Later, another number is rejected. */
   readonly shards: number;
@@ -52,13 +55,14 @@ export interface PostgresEventLogOptions {
   readonly acquireMillisMax?: number;
   /** Default: `none`, a promoted standby is refused. */
   readonly standby?: Standby;
-  /** The database may be a copy of that of this region. It then becomes the database of `region`. */
+  /** The database may be a copy of that of this region: `us`, or `production/us` in another system. It then becomes the database of `region`. */
   readonly copyOf?: string | undefined;
   /** Called when a new connection leads to another database than the first one. It is refused. */
   readonly onOtherDatabase?: () => void;
 }
 
 const defaults = {
+  system: defaultSystem,
   applicationName: 'atoll',
   commitConnections: 2,
   briefConnections: 3,
@@ -73,7 +77,7 @@ const defaults = {
 /**
  * Connects, migrates the schema, and reads or creates the identity of the region.
  *
- * @throws DatabaseRefused when the database belongs to another region, has another number of shards, has a newer schema, holds events that `types` cannot read, or lacks rights for the role of the connection
+ * @throws DatabaseRefused when the database belongs to another system or region, has another number of shards, has a newer schema, holds events that `types` cannot read, or lacks rights for the role of the connection
  * @throws LogUnavailable when the database cannot be reached; retry later
  */
 export async function openPostgresEventLog(options: PostgresEventLogOptions): Promise<PostgresEventLog> {

@@ -21,6 +21,7 @@ export interface ServerIdentity {
 export type Standby = 'none' | 'synchronous';
 
 export interface RegionOptions {
+  readonly system: string;
   readonly region: string;
   readonly shards: number;
   readonly standby: Standby;
@@ -38,35 +39,33 @@ const ownOid = '(select oid from pg_database where datname = current_database())
  * A database that was restored, copied or promoted may lack events that other regions have received (INV-8). The region then
  * needs a new actor: the reason is stored, see `DatabaseState.loss`.
  *
- * @throws DatabaseRefused when the database belongs to another region, and is no copy, or has another number of shards
+ * @throws DatabaseRefused when the database belongs to another system or region, and is no copy, or has another number of shards
  */
 export async function openRegion(client: ClientBase, options: RegionOptions): Promise<RegionIdentity> {
   const server = await readServerIdentity(client);
   const { rows } = await client.query<{
+    system: string;
     region: string;
     actor: string;
     shards: number;
     system_identifier: string;
     timeline: number;
     is_same_database: boolean;
-  }>(`select region, actor, shards, system_identifier::text, timeline,
+  }>(`select system, region, actor, shards, system_identifier::text, timeline,
         coalesce(database_oid = ${ownOid}, true) as is_same_database
       from atoll.region_identity for update`);
   const found = rows[0];
   if (found === undefined) return createRegion(client, options, server);
 
-  const { region, actor, shards } = found;
-  if (region !== options.region && region !== options.copyOf) {
-    throw new DatabaseRefused(
-      `the database belongs to region '${region}', but the configuration says '${options.region}'. If it is a copy for '${options.region}', set ATOLL_COPY_OF=${region}`,
-    );
-  }
+  const { system, region, actor, shards } = found;
+  const isOwn = system === options.system && region === options.region;
+  if (!isOwn) requireNamedCopy(found, options);
   if (shards !== options.shards) {
     throw new DatabaseRefused(
       `region '${region}' was created with ${shards} shards, but the configuration says ${options.shards}: the number cannot change`,
     );
   }
-  if (region !== options.region) return takeOverCopy(client, options, server);
+  if (!isOwn) return takeOverCopy(client, options, server);
   const recorded = { systemIdentifier: found.system_identifier, timeline: found.timeline };
   if (isPromoted(recorded, server) && options.standby === 'synchronous')
     await client.query('update atoll.region_identity set timeline = $1', [server.timeline]);
@@ -77,7 +76,23 @@ export async function openRegion(client: ClientBase, options: RegionOptions): Pr
     `update atoll.region_identity set server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid}
      where server_started_at is null`,
   );
-  return { region, actor, shards };
+  return { system, region, actor, shards };
+}
+
+/** @throws DatabaseRefused unless `copyOf` names the owner of the database */
+function requireNamedCopy(
+  { system, region }: Pick<RegionIdentity, 'system' | 'region'>,
+  options: RegionOptions,
+): void {
+  if (options.copyOf === `${system}/${region}`) return;
+  if (system !== options.system)
+    throw new DatabaseRefused(
+      `the database belongs to system '${system}', but ATOLL_SYSTEM is '${options.system}'. Check ATOLL_POSTGRES_URL. If it is a copy for '${options.system}', set ATOLL_COPY_OF=${system}/${region}`,
+    );
+  if (options.copyOf !== region)
+    throw new DatabaseRefused(
+      `the database belongs to region '${region}', but the configuration says '${options.region}'. If it is a copy for '${options.region}', set ATOLL_COPY_OF=${region}`,
+    );
 }
 
 async function createRegion(
@@ -89,30 +104,30 @@ async function createRegion(
     Number.isInteger(options.shards) && options.shards >= 1 && options.shards <= shardsMax,
     `a region has between 1 and ${shardsMax} shards`,
   );
-  const { region, shards } = options;
+  const { system, region, shards } = options;
   const actor = newActor(region);
   await client.query(
     `insert into atoll.region_identity
-       (region, actor, shards, system_identifier, timeline, server_started_at, database_oid)
-     values ($1, $2, $3, $4, $5, pg_postmaster_start_time(), ${ownOid})`,
-    [region, actor, shards, server.systemIdentifier, server.timeline],
+       (region, actor, shards, system_identifier, timeline, server_started_at, database_oid, system)
+     values ($1, $2, $3, $4, $5, pg_postmaster_start_time(), ${ownOid}, $6)`,
+    [region, actor, shards, server.systemIdentifier, server.timeline, system],
   );
   await client.query(
     'insert into atoll.shard_owner (shard, actors) select generate_series(0, $1::int - 1), $2::json',
     [shards, writeActors({ ...firstActors, isJoined: false })],
   );
   await client.query('insert into atoll.actor (name) values ($1)', [actor]);
-  return { region, actor, shards };
+  return { system, region, actor, shards };
 }
 
 /**
- * Makes the copy of another region's database that of this region. It is as new as an empty one, and has most events already.
+ * Makes the copy of a database of another region or system that of this region. It is as new as an empty one, and has most events already.
  *
  * @throws DatabaseRefused if processes of the other region use the database
  */
 async function takeOverCopy(
   client: ClientBase,
-  { region, shards, copyOf }: RegionOptions,
+  { system, region, shards, copyOf }: RegionOptions,
   server: ServerIdentity,
 ): Promise<RegionIdentity> {
   const { rows } = await client.query<{ is_used: boolean; is_original: boolean }>(
@@ -134,12 +149,12 @@ async function takeOverCopy(
   await client.query(
     `update atoll.region_identity set region = $1, actor = $2, system_identifier = $3, timeline = $4,
        is_confirmed = false, renewals = 0, server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid},
-       loss = null`,
-    [region, actor, server.systemIdentifier, server.timeline],
+       loss = null, system = $5`,
+    [region, actor, server.systemIdentifier, server.timeline, system],
   );
   await joinAgain(client, actor, {});
   await client.query('delete from atoll.consumer_offset');
-  return { region, actor, shards };
+  return { system, region, actor, shards };
 }
 
 /** The database has another actor, which has to join in all shards. */

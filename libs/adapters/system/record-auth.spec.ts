@@ -60,8 +60,14 @@ describe('the MAC of a session token', () => {
 
   it('is accepted with the key of the given region', () => {
     expect(us.verify('eu', text, eu.sign(text))).toBe(true);
-    const expected = createHmac('sha256', Buffer.alloc(32, 1)).update(text).digest('base64url');
+    const key = createHmac('sha256', Buffer.alloc(32, 1)).update('atoll system 1\ndefault').digest();
+    const expected = createHmac('sha256', key).update(text).digest('base64url');
     expect([eu.sign(text), eu.sign(text)]).toEqual([expected, expected]);
+  });
+
+  it('is rejected in another system with the same keys', () => {
+    const staging = createTokenAuth({ system: 'staging', region: 'eu', keys });
+    expect(us.verify('eu', text, staging.sign(text))).toBe(false);
   });
 
   it('is rejected for another text, another region, an unknown region, and when it is truncated', () => {

@@ -26,6 +26,11 @@ it('two regions compute the same secret, which a third one does not know', () =>
   }
 });
 
+it('another system with the same keys has other secrets', () => {
+  const staging = sharedSecrets({ signingKey: keys.us.privateKey, publicKeys }, 'staging');
+  expect(staging.get('eu')).not.toEqual(secretsOf('eu').get('us'));
+});
+
 it('there is a secret for each public key of a region that replaces its key', () => {
   const next = newKeys();
   const both = new Map([...publicKeys, ['eu', [keys.eu.publicKey, next.publicKey]]]);

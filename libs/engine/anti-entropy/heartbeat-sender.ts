@@ -162,11 +162,11 @@ export class HeartbeatSender {
    * that a slow cluster gets fewer.
    */
   private writeRecord(heartbeat: Heartbeat): void {
-    const { clock, timing, transport, hashing, auth } = this.context;
+    const { clock, timing, transport, hashing, auth, identity } = this.context;
     const now = clock.monotonicMillis();
     if (this.writingRecord || now - this.recordWrittenAtMillis < timing.heartbeatRecordMillis) return;
     this.recordWrittenAtMillis = now;
-    const value = hashing.utf8(encodeHeartbeatRecord(heartbeat));
+    const value = hashing.utf8(encodeHeartbeatRecord(identity.system, heartbeat));
     this.writingRecord = transport
       .writeControlRecord(heartbeat.process, value, auth.sign(value))
       .catch((error: unknown) => {
@@ -183,18 +183,21 @@ function isJoining(workQueue: WorkQueue, shard: number): boolean {
 }
 
 /**
- * A heartbeat for external consumers of the control topic, as canonical JSON: `{v, kind, region, actor,
+ * A heartbeat for external consumers of the control topic, as canonical JSON: `{v, kind, system, region, actor,
  * process, number, renewals, shards: {shard: {lastSeq, stored, applied}}}`.
  */
-function encodeHeartbeatRecord({ region, actor, process, number, renewals, shards }: Heartbeat): string {
+function encodeHeartbeatRecord(
+  system: string,
+  { region, actor, process, number, renewals, shards }: Heartbeat,
+): string {
   const byShard: Record<string, Json> = {};
   for (const { shard, lastSeq, stored, applied } of shards)
     byShard[String(shard)] = { lastSeq, stored: encodeVector(stored), applied: encodeVector(applied) };
-  const head = { v: 1, kind: 'heartbeat', region, actor, process, number };
+  const head = { v: 1, kind: 'heartbeat', system, region, actor, process, number };
   return canonicalText({ ...head, renewals: renewals?.count ?? 0, shards: byShard });
 }
 
-/** Which database wrote a heartbeat record, and how often it had renewed its leases; `undefined` if this region has not signed it. */
+/** Which database wrote a heartbeat record, and how often it had renewed its leases; `undefined` if this region of this system has not signed it. */
 export function readHeartbeatRecord(
   { value, proof }: IncomingRecord,
   { identity, auth, hashing }: Pick<RegionContext, 'identity' | 'auth' | 'hashing'>,
@@ -202,6 +205,6 @@ export function readHeartbeatRecord(
   const text = proof && auth.verify(identity.region, value, proof) ? hashing.fromUtf8(value) : undefined;
   // The region signs other texts with the same key.
   if (text?.startsWith('{') !== true) return undefined;
-  const { actor, renewals = 0 } = parseJson(text) as { readonly actor: string; readonly renewals?: number };
-  return { actor, renewals };
+  const { system, actor, renewals } = parseJson(text) as { system: string; actor: string; renewals: number };
+  return system === identity.system ? { actor, renewals } : undefined;
 }

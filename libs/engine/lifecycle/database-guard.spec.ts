@@ -15,7 +15,7 @@ import { OriginProofs } from '../replication/origin-proofs.js';
 import { DatabaseGuard } from './database-guard.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 
-const identity = { region: 'eu', actor: 'eu~new', shards: 20 };
+const identity = { system: 'default', region: 'eu', actor: 'eu~new', shards: 20 };
 const earlier = 'eu~earlier';
 const signing = (region = 'eu') => ({ auth: testAuth(region), hashing: testHashing });
 
@@ -34,7 +34,7 @@ function recordOf(actor: string, signer = 'eu'): IncomingRecord {
 }
 
 function heartbeatOf(renewals: number, actor = identity.actor, signer = 'eu'): IncomingRecord {
-  const value = testHashing.utf8(JSON.stringify({ actor, renewals }));
+  const value = testHashing.utf8(JSON.stringify({ system: identity.system, actor, renewals }));
   return { origin: 'eu', shard: 0, value, proof: testAuth(signer).sign(value), offset: '9' };
 }
 

@@ -298,14 +298,15 @@ export class DatabaseGuard {
   /** Compares the database with the last events that this region wrote to its Kafka. @throws TransportUnavailable */
   private async compareTopic(): Promise<true> {
     const { identity, hashing, transport, log } = this.parts;
-    const { region, actor } = identity;
-    const proofs = new OriginProofs({ ...this.parts, region });
+    const { system, region, actor } = identity;
+    const proofs = new OriginProofs({ ...this.parts, system, region });
     const records = await transport.lastOwnRecords();
     const cursors = await log.cursors();
     for (const { value, proof } of records) {
       const bytes = unpackEvents(value)?.at(-1);
       // Records that were signed with other keys belong to another deployment.
       if (!bytes || !proof || !proofs.isProven(region, hashing.sha256Hex(bytes), proof)) continue;
+      if (!proofs.isOfThisSystem(proof)) continue;
       const text = hashing.fromUtf8(bytes);
       const event = text === undefined ? undefined : decodeStoredEvent(text);
       if (!event) continue;

@@ -8,7 +8,7 @@ import type { DatabaseResponse } from '../protocol/messages.js';
 import { signRenewals, signSuccession } from '../protocol/succession.js';
 import { JoinCommand } from './join-command.js';
 
-const identity = { region: 'eu', actor: 'eu~2', shards: 1 };
+const identity = { system: 'default', region: 'eu', actor: 'eu~2', shards: 1 };
 const signing = (region = 'eu') => ({ auth: testAuth(region), hashing: testHashing });
 const stopped: RegionState = { name: 'stopped', loss: 'it was restored' };
 

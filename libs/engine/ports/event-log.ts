@@ -11,6 +11,8 @@ import type { EntityRow, ListedRow } from './entity-row.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
+  /** The name of the system to which the region belongs. */
+  readonly system: string;
   readonly region: string;
   /** Under this name the region numbers its events. */
   readonly actor: Actor;

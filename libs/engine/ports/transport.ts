@@ -1,3 +1,5 @@
+import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
+
 /** A record for a cluster, with one event or several consecutive ones. The partition is the shard. */
 export interface OutgoingRecord {
   readonly shard: number;
@@ -93,7 +95,12 @@ export const restoredRecords = 10_000;
 /** What is read of a partition without a saved offset. Earlier events come from the regions that store them. */
 export const restoredRecordsMax = 100_000;
 
+/** The beginning of the names of all topics and consumer groups of a system. Names of systems and regions have no dots. */
+export function kafkaPrefixOf(system = defaultSystem): string {
+  return system === defaultSystem ? 'atoll.' : `atoll.${system}.`;
+}
+
 /** Name of the topic that carries the events of a region. Every cluster has it. */
-export function topicOf(region: string): string {
-  return `atoll.events.${region}`;
+export function topicOf(region: string, system?: string): string {
+  return `${kafkaPrefixOf(system)}events.${region}`;
 }

@@ -50,7 +50,7 @@ function behindItsDatabase(
     causal: row.stored,
   }));
   const log = {
-    identity: { region: 'eu', actor: 'eu~1', shards: 1 },
+    identity: { system: 'default', region: 'eu', actor: 'eu~1', shards: 1 },
     cursors: () => (isSilent() ? new Promise<never>(() => undefined) : Promise.resolve(new Map([[0, rows]]))),
   } as Partial<EventLog> as EventLog;
   const telemetry = new MemoryTelemetry();

@@ -21,7 +21,7 @@ export function buildReplication(
 ) {
   const { limits, identity, auth, hashing } = context;
   const peerTracker = new PeerTracker(context, { workQueue });
-  const proofs = new OriginProofs({ region: identity.region, auth, hashing });
+  const proofs = new OriginProofs({ system: identity.system, region: identity.region, auth, hashing });
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
   const receiver = new Receiver(context, { proofs, workQueue, missing, policies });

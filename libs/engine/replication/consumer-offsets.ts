@@ -20,7 +20,7 @@ export class ConsumerOffsets {
   /** Records were delivered. Saves the offsets from time to time. */
   delivered(records: readonly IncomingRecord[]): void {
     for (const { origin, shard, offset } of records) {
-      const topic = topicOf(origin);
+      const topic = topicOf(origin, this.parts.log.identity.system);
       this.offsets.set(`${topic} ${shard}`, { topic, partition: shard, offset });
     }
     const now = this.parts.clock.monotonicMillis();

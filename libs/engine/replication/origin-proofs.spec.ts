@@ -20,8 +20,23 @@ describe('proofs of origin', () => {
 
   it('do not hold if one of their hashes was replaced', () => {
     const [proof] = proofsOf('us').create(hashes.slice(0, 2));
-    const forged = Buffer.concat([proof!.subarray(0, 96), testHashing.fromHex(hashes[5]!)]);
+    const forged = Buffer.concat([proof!.subarray(0, 104), testHashing.fromHex(hashes[5]!)]);
     expect(proofsOf('eu').isProven('us', hashes[5]!, forged)).toBe(false);
+  });
+
+  it('name their system, which cannot be replaced', () => {
+    const staging = new OriginProofs({
+      system: 'staging',
+      region: 'us',
+      auth: testAuth('us'),
+      hashing: testHashing,
+    });
+    const [foreign, own] = [staging, proofsOf('us')].map((proofs) => proofs.create(hashes)[0]!);
+    const eu = proofsOf('eu');
+    expect([eu.isOfThisSystem(own!), eu.isOfThisSystem(foreign!)]).toEqual([true, false]);
+    expect(eu.isProven('us', hashes[0]!, foreign!)).toBe(true);
+    const renamed = Buffer.concat([foreign!.subarray(0, 64), own!.subarray(64)]);
+    expect(eu.isProven('us', hashes[0]!, renamed)).toBe(false);
   });
 
   it('need one signature, and one verification, for eight records', () => {

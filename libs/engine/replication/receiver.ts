@@ -18,7 +18,7 @@ import { IncompleteGroups } from './incomplete-groups.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface ReceiverParts {
-  readonly proofs: Pick<OriginProofs, 'isProven'>;
+  readonly proofs: Pick<OriginProofs, 'isProven' | 'isOfThisSystem'>;
   readonly workQueue: WorkQueue;
   readonly missing: MissingRanges;
   readonly policies: ComparedPolicies;
@@ -222,7 +222,7 @@ export class Receiver {
     const { allRegions, identity, limits } = this.context;
     if (!allRegions.includes(record.origin)) return this.refuse('not_a_member');
     if (record.value.length > limits.eventBytesMax) return this.refuse('too_large');
-    if (!record.proof) return this.refuse('unproven');
+    if (!record.proof || !this.parts.proofs.isOfThisSystem(record.proof)) return this.refuse('unproven');
     const packed = unpackEvents(record.value);
     if (!packed) return this.refuse('malformed');
     const refuse = (): unknown => this.refuse('malformed');

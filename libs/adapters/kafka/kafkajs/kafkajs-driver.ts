@@ -6,7 +6,7 @@ import './patch-compression.js';
 import './patch-idle-timer.js';
 import type * as kafkajs from 'kafkajs';
 import type { Admin, Consumer, Producer, SASLOptions } from 'kafkajs';
-import type { OutgoingRecord } from '@atoll/engine/ports/transport.js';
+import { kafkaPrefixOf, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { tlsOptionsOf, type Cluster, type ClusterSasl } from '../cluster.js';
 import { withTimeout } from '../../system/with-timeout.js';
 import {
@@ -52,7 +52,7 @@ export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
     read(cluster, options) {
       const consumer: Consumer = client(cluster).consumer({
         // A new group for each reader: it shares no partitions and does not wait for the session of an earlier member.
-        groupId: `atoll.${settings.region}.${randomUUID()}`,
+        groupId: `${kafkaPrefixOf(settings.system)}${settings.region}.${randomUUID()}`,
         sessionTimeout: 60_000,
         rebalanceTimeout: limits.openMillisMax,
         heartbeatInterval: 10_000,

@@ -9,7 +9,7 @@ import {
   Producer,
   type BaseOptions,
 } from '@platformatic/kafka';
-import type { OutgoingRecord } from '@atoll/engine/ports/transport.js';
+import { kafkaPrefixOf, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { hasNames, tlsOptionsOf, type Cluster } from '../cluster.js';
 import { withTimeout } from '../../system/with-timeout.js';
 import {
@@ -45,7 +45,10 @@ export function platformaticDriver(settings: KafkaSettings): KafkaDriver {
   });
   /** The client requires a group id, but never joins the group. */
   const consumer = (cluster: Cluster): Consumer =>
-    new Consumer({ ...options(cluster), groupId: `atoll.${settings.region}.${randomUUID()}` });
+    new Consumer({
+      ...options(cluster),
+      groupId: `${kafkaPrefixOf(settings.system)}${settings.region}.${randomUUID()}`,
+    });
 
   return {
     createTopics(cluster, shapes) {
