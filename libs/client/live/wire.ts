@@ -3,7 +3,7 @@
  *
  * | status | the page |
  * | --- | --- |
- * | 400, 413 | Nothing was executed. It sends the first change alone, and refuses it if the status is the same. |
+ * | 400, 413 | Nothing was executed. It sends fewer changes, and refuses a change that gets this status alone. |
  * | 401, 403 | Nothing was executed. It is `denied`, keeps values and changes, and tries again. |
  * | 429 | Nothing was executed. It tries again. |
  * | others, no response | Anything may have been executed. It sends the same changes again. |
@@ -77,9 +77,12 @@ export interface EntityVersion {
 
 /** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` can lack the fields in `texts`. */
 export interface SyncResult extends EntityVersion {
-  /** In the order of the changes. They end with the first one that has no `dot`: later changes were not executed. */
+  /**
+   * In the order of the changes. A change without an outcome was not executed. The service stops at the first change that is not
+   * stored; later ones are `failed` if an attempt in another region may have stored them.
+   */
   readonly outcomes: readonly SyncOutcome[];
-  /** True if the region does not cover `after`. `outcomes` is empty then. */
+  /** True if the region does not cover `after`. It has executed nothing then. */
   readonly isBehind: boolean;
   /** Of the read. The page learns from it that a version which the region lacks was lost with a database. */
   readonly stalenessMs: number | null;
@@ -94,8 +97,15 @@ export interface TextDifference {
   readonly update: string;
   /** Of the region. */
   readonly stateVector: string;
-  /** Of the whole text, as the region's read returns it. */
+  /** `hashOfText` of the whole text; of `''` if the entity does not exist. */
   readonly hash: string;
+}
+
+/** FNV-1a over UTF-16 code units. It detects accidents, not attacks. */
+export function hashOfText(text: string): string {
+  let hash = 0x811c9dc5;
+  for (let at = 0; at < text.length; at += 1) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
+  return `${text.length}-${(hash >>> 0).toString(36)}`;
 }
 
 /** The rule `read` or `query` refuses, or the type, id or query is invalid. Nothing was executed. The status is 200. */
