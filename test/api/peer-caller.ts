@@ -41,7 +41,7 @@ export class PeerCaller {
       };
       const metadata = new Metadata();
       const key = signCall(
-        secret ?? Buffer.alloc(0),
+        [secret ?? Buffer.alloc(0)],
         { caller, callee: this.callee, path, challenge },
         metadata,
       );

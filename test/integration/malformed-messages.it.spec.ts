@@ -32,7 +32,7 @@ function secretsOfEu(): CallSecrets {
   const bytesOf = (base64 = ''): Buffer => Buffer.from(base64, 'base64');
   const publicKeys = new Map(names.map((region) => [region, [bytesOf(regions.keys[region]?.public)]]));
   const signingKey = bytesOf(regions.keys['eu']?.signing);
-  return { regions: sharedSecrets({ signingKey, publicKeys }), processes: [] };
+  return { regions: sharedSecrets({ signingKey, publicKeys }), processes: [Buffer.from('of eu')] };
 }
 
 /** Stops eu, and puts another server with its key in its place. */

@@ -19,7 +19,7 @@ import { freePort } from '@atoll/test/api/free-port.js';
 
 const secrets = {
   regions: new Map(['us', 'eu'].map((region) => [region, [Buffer.alloc(32, 1)]])),
-  processes: [],
+  processes: [Buffer.from('of us')],
 };
 
 @Module({})

@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import {
@@ -10,11 +12,13 @@ import {
   type sendUnaryData,
   type ServiceError,
 } from '@grpc/grpc-js';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi, type TestContext } from 'vitest';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { PeerUnavailable, type Heartbeat } from '@atoll/engine/ports/peers.js';
+import { startNginx } from '@atoll/test/api/nginx.js';
 import { freePort } from '@atoll/test/api/free-port.js';
 import type { Member, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
+import { requiredProgram } from '@atoll/test/required-program.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { startRegionLink, type RegionLink } from '@atoll/devstack/faults/region-link.js';
@@ -153,7 +157,7 @@ async function callAs(address: string, method: string, message: object, claim: C
   const { path, requestSerialize, responseDeserialize } = peerMethods()[method]!;
   const metadata = new Metadata();
   const call = { caller: claim.caller, callee: 'us', path, challenge: await challengeOf(address) };
-  const key = signCall(claim.secret, call, metadata);
+  const key = signCall([claim.secret], call, metadata);
   const response = await sendRaw(address, method, key.sign(0, requestSerialize(message)), metadata);
   if (!Buffer.isBuffer(response)) return response;
   const bytes = key.verify('response', response);
@@ -261,7 +265,7 @@ describe('peers over gRPC', () => {
     expect(received).toEqual([]);
   });
 
-  it('repeats a call once when the other process has been restarted', async () => {
+  it('continues when the other process has been restarted', async () => {
     const first = await harness.joinAs('us', 0, handlers, {});
     const eu = await harness.joinAs('eu', 0, handlers, {
       endpoints: new Map([['us', [harness.address('us', 0)]]]),
@@ -281,7 +285,7 @@ describe('peers over gRPC', () => {
     const secrets = { us: [oldSecret], eu: [oldSecret] };
     const current = (of: 'us' | 'eu') => (): CallSecrets => ({
       regions: new Map([[of === 'us' ? 'eu' : 'us', secrets[of]]]),
-      processes: [],
+      processes: secretsOf(of).processes,
     });
     await harness.joinAs('us', 0, handlers, { secrets: current('us') });
     const eu = await harness.joinAs('eu', 0, handlers, {
@@ -352,6 +356,21 @@ describe('peers over gRPC', () => {
     }
   });
 
+  it('relays heartbeats while many forwarded commands wait', async () => {
+    const relayed: number[] = [];
+    const forward = (): Promise<Uint8Array> => new Promise(() => undefined);
+    await harness.join('us', 1, {
+      ...handlers,
+      forward,
+      relayHeartbeat: ({ number }) => relayed.push(number),
+    });
+    const { peers } = await harness.joinAs('us', 0, handlers, {});
+    const sibling = harness.address('us', 1);
+    for (let count = 0; count < 100; count += 1) peers.forward(sibling, Buffer.of(1)).catch(() => undefined);
+    peers.relayHeartbeat(sibling, heartbeatOf('eu', 7));
+    await expect.poll(() => relayed).toEqual([7]);
+  });
+
   it('does not deadlock when both ends send more than the socket buffers hold', async () => {
     await harness.join('eu', 1, handlers);
     const eu = await harness.joinAs('eu', 0, handlers, {});
@@ -362,6 +381,68 @@ describe('peers over gRPC', () => {
     };
     // On a busy machine, the answer to a ping can be late, which ends a connection. A deadlock ends every connection.
     await vi.waitFor(() => Promise.all(Array.from({ length: 400 }, caller)), 100_000);
+  });
+});
+
+describe('two processes behind nginx, which balances each call', () => {
+  let harness: GrpcHarness;
+  beforeEach(async () => void (harness = await openHarness()));
+  afterEach(() => harness.close());
+
+  /** Region eu, which reaches the two addresses of us through nginx. */
+  async function joinThroughNginx(context: TestContext, secrets = () => secretsOf('eu')): Promise<GrpcPeers> {
+    const processes = [harness.address('us', 0), harness.address('us', 1)];
+    const nginx = await startNginx(await requiredProgram(context, 'nginx'), processes);
+    context.onTestFinished(nginx.stop);
+    const endpoints = new Map([['us', [nginx.address]]]);
+    return (await harness.joinAs('eu', 0, handlers, { endpoints, secrets })).peers;
+  }
+
+  const respondingWith = (place: number): PeerHandlers => ({
+    ...handlers,
+    request: () => Promise.resolve(Uint8Array.of(place)),
+  });
+
+  /** How many of 20 calls each process has served. */
+  async function served(eu: GrpcPeers): Promise<readonly number[]> {
+    const places: unknown[] = [];
+    while (places.length < 20) places.push(...(await eu.request('us', Buffer.of(1), 60_000)));
+    return [0, 1].map((place) => places.filter((one) => one === place).length);
+  }
+
+  it('serve every call', async (context) => {
+    for (const place of [0, 1] as const) await harness.join('us', place, respondingWith(place));
+    expect(await served(await joinThroughNginx(context))).toEqual([10, 10]);
+  });
+
+  it('serve every call while one has new secrets, and the other not yet', async (context) => {
+    const [older, newer] = [Buffer.alloc(32, 8), Buffer.alloc(32, 9)];
+    for (const [place, processes] of [[older], [older, newer]].entries()) {
+      const secrets = () => ({ regions: new Map([['eu', processes.slice(-1)]]), processes });
+      await harness.joinAs('us', place as 0 | 1, respondingWith(place), { secrets });
+    }
+    const ofEu = { ...secretsOf('eu'), regions: new Map([['us', [older, newer]]]) };
+    expect(await served(await joinThroughNginx(context, () => ofEu))).toEqual([10, 10]);
+  });
+
+  it('serve every call while one does not listen', async (context) => {
+    await harness.join('us', 1, respondingWith(1));
+    expect(await served(await joinThroughNginx(context))).toEqual([0, 20]);
+  });
+
+  it('receive heartbeats again after the stream has gone to one that hangs', async (context) => {
+    const us = await harness.join('us', 0, handlers);
+    let hangingCalls = 0;
+    const hanging = createServer((socket) => void ((hangingCalls += 1), socket.on('error', () => undefined)));
+    await once(hanging.listen(Number(harness.address('us', 1).split(':')[1]), '127.0.0.1'), 'listening');
+    context.onTestFinished(() => void hanging.close());
+    // The request for the challenge goes to the first process, and the stream to the second.
+    const eu = await joinThroughNginx(context);
+    let received = 0;
+    us.peers.onHeartbeat(() => (received += 1));
+    const send = (): void => eu.sendHeartbeat('us', heartbeatOf('eu', 1));
+    await harness.until(() => received > 0, 'a heartbeat arrives', send);
+    expect(hangingCalls).toBe(1);
   });
 });
 

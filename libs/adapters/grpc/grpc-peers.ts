@@ -35,7 +35,7 @@ export interface GrpcPeersOptions {
   readonly secrets: () => CallSecrets;
   /** Absent: connections without TLS. */
   readonly certificates?: TlsCertificates | undefined;
-  /** Per other region: `host:port` of its processes, as this process reaches them. */
+  /** Per other region: `host:port` of its processes or of a balancer before them, as this process reaches them. */
   readonly endpoints: ReadonlyMap<string, readonly string[]>;
   readonly fetchMillisMax?: number;
   readonly escrowMillisMax?: number;
@@ -43,9 +43,9 @@ export interface GrpcPeersOptions {
 }
 
 interface Peer {
-  /** One per process. The one that responded last comes first. */
+  /** One per address. The one that responded last comes first. */
   readonly endpoints: PeerEndpoint[];
-  /** The same processes, over connections that only fetch events. */
+  /** The same addresses, over connections that only fetch events. */
   readonly fetchEndpoints: PeerEndpoint[];
   readonly heartbeats: readonly MessageStream[];
   readonly acks: readonly MessageStream[];
@@ -66,8 +66,10 @@ const bufferedHeartbeatsMax = 2;
 const bufferedAcksMax = 2000;
 /** Lost notifications are repeated with the next heartbeat. */
 const bufferedNotificationsMax = 2000;
-/** Concurrent relays to one process. Later heartbeats contain the same information. */
-const relaysInFlightMax = 4;
+/** Concurrent relays to one process: a heartbeat of each process of the other regions. Later ones contain the same information. */
+const relaysInFlightMax = 64;
+/** How often an address is tried. Behind a balancer, the next attempt reaches another process. */
+const roundsMax = 3;
 
 /** Other regions, and other processes of this region, over gRPC. Each connection opens with its first call. */
 export class GrpcPeers implements Peers, LocalProcesses {
@@ -75,6 +77,7 @@ export class GrpcPeers implements Peers, LocalProcesses {
   readonly #options: GrpcPeersOptions;
   readonly #peers = new Map<string, Peer>();
   readonly #siblings = new Map<string, PeerEndpoint>();
+  readonly #relaysInFlight = new WeakMap<PeerEndpoint, number>();
   readonly #heartbeatHandlers: ((heartbeat: Heartbeat) => void)[] = [];
   readonly #ackHandlers: ((region: string, ack: Ack) => void)[] = [];
   readonly #notificationHandlers: ((region: string, payload: Uint8Array) => void)[] = [];
@@ -146,15 +149,21 @@ export class GrpcPeers implements Peers, LocalProcesses {
   /** Calls all processes of the region at once, so that one that is down does not delay the result. */
   async cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors> {
     const responses = this.#peer(region).endpoints.map(async (endpoint) => {
-      const message = await endpoint.call<CursorsMessage>('GetCursors', { shard }, millisMax);
+      const message = await callAny<CursorsMessage>([endpoint], {
+        region,
+        method: 'GetCursors',
+        request: { shard },
+        millisMaxEach: millisMax,
+        millisMax,
+      });
       const cursors = decodeCursors(message, { region, shard });
-      if (cursors === undefined) throw new Error('invalid response to GetCursors');
+      if (cursors === undefined) throw new PeerUnavailable(`${region}: invalid response to GetCursors`);
       return cursors;
     });
     try {
       return await Promise.any(responses);
     } catch (error) {
-      throw unavailable(region, (error as AggregateError).errors[0]);
+      throw (error as AggregateError).errors[0];
     }
   }
 
@@ -211,8 +220,12 @@ export class GrpcPeers implements Peers, LocalProcesses {
 
   relayHeartbeat(address: string, heartbeat: Heartbeat): void {
     const sibling = this.#sibling(address);
-    if (sibling.callsInFlight >= relaysInFlightMax) return;
-    sibling.call('RelayHeartbeat', encodeHeartbeat(heartbeat), relayMillisMax).catch(() => undefined);
+    const relays = this.#relaysInFlight;
+    if ((relays.get(sibling) ?? 0) >= relaysInFlightMax) return;
+    const count = (by: number): void => void relays.set(sibling, (relays.get(sibling) ?? 0) + by);
+    count(1);
+    const ended = (): void => count(-1);
+    sibling.call('RelayHeartbeat', encodeHeartbeat(heartbeat), relayMillisMax).then(ended, ended);
   }
 
   close(): void {
@@ -261,7 +274,8 @@ interface RegionCall {
 }
 
 /**
- * Calls the processes of a region one after the other until one responds. That process comes first in later calls.
+ * Calls the addresses of a region one after the other until one responds. That address comes first in later calls. A call
+ * that is refused or cut off is repeated, if it has not used up the time for one process.
  *
  * @throws PeerUnavailable
  */
@@ -269,18 +283,23 @@ async function callAny<Response>(
   endpoints: PeerEndpoint[],
   { region, method, request, millisMaxEach, millisMax = Infinity }: RegionCall,
 ): Promise<Response> {
-  const deadline = performance.now() + millisMax;
+  const beganAt = performance.now();
+  const elapsedMillis = (): number => performance.now() - beganAt;
   let failure: unknown = new Error('no response in time');
-  for (const endpoint of [...endpoints]) {
-    const remainingMillis = Math.min(millisMaxEach, deadline - performance.now());
-    if (remainingMillis <= 0) break;
-    try {
-      const response = await endpoint.call<Response>(method, request, remainingMillis);
-      endpoints.sort((a, b) => Number(b === endpoint) - Number(a === endpoint));
-      return response;
-    } catch (error) {
-      failure = error;
+  for (let round = 0; round < roundsMax; round += 1) {
+    for (const endpoint of [...endpoints]) {
+      const remainingMillis = Math.min(millisMaxEach, millisMax - elapsedMillis());
+      if (remainingMillis <= 0) break;
+      try {
+        const response = await endpoint.call<Response>(method, request, remainingMillis);
+        endpoints.sort((a, b) => Number(b === endpoint) - Number(a === endpoint));
+        return response;
+      } catch (error) {
+        failure = error;
+      }
     }
+    const isCutOff = (failure as ServiceError).code === status.UNAVAILABLE && !atollErrorOf(failure);
+    if (!isCutOff || elapsedMillis() >= millisMaxEach) break;
   }
   throw unavailable(region, failure);
 }

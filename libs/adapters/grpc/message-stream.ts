@@ -1,6 +1,6 @@
 import type { MessageWriter, PeerEndpoint, StreamMethod } from './peer-endpoint.js';
 
-/** Minimum time between the end of a stream and the next attempt. The first message after it opens the next stream. */
+/** Minimum time between two attempts to open a stream. One that a balancer ends after a while is replaced at once. */
 const reopenMillis = 250;
 
 export interface MessageStreamOptions {
@@ -11,14 +11,14 @@ export interface MessageStreamOptions {
 }
 
 /**
- * Sends messages without a response to one process of another region. The first message opens the stream, also after it
+ * Sends messages without a response to one address of another region. The first message opens the stream, also after it
  * has ended. Messages that cannot be sent are dropped without an error.
  */
 export class MessageStream {
   readonly #options: MessageStreamOptions;
   #stream: MessageWriter | undefined;
   #buffered = 0;
-  #endedAt = -Infinity;
+  #openedAt = -Infinity;
   #isClosed = false;
 
   constructor(options: MessageStreamOptions) {
@@ -27,7 +27,7 @@ export class MessageStream {
 
   send(message: object): void {
     if (this.#isClosed) return;
-    if (this.#stream === undefined && performance.now() - this.#endedAt >= reopenMillis) this.#open();
+    if (this.#stream === undefined && performance.now() - this.#openedAt >= reopenMillis) this.#open();
     if (this.#stream === undefined || this.#buffered >= this.#options.bufferedMax) return;
     this.#buffered += 1;
     const stream = this.#stream;
@@ -44,11 +44,10 @@ export class MessageStream {
   #open(): void {
     const { endpoint, method } = this.#options;
     const stream = endpoint.openStream(method, () => {
-      if (stream !== this.#stream) return;
-      this.#stream = undefined;
-      this.#endedAt = performance.now();
+      if (stream === this.#stream) this.#stream = undefined;
     });
     this.#stream = stream;
+    this.#openedAt = performance.now();
     this.#buffered = 0;
   }
 }

@@ -6,18 +6,22 @@ import { authorizationKey, challengeKey, nonceKey, regionKey } from './peer-defi
  * Authentication of calls between processes, in both directions. It needs no TLS.
  *
  * A bearer token would give a wrong server at a peer's address the rights of the caller. So the secret itself is never
- * sent. Both ends derive two values from it for each call: a proof, which the caller sends in the headers, and a key, with
- * which both ends sign every message. A proof is useless for another call, another server or other messages.
+ * sent. Both ends derive two values from it for each call: a proof, which the caller sends in the headers, and a pad. That
+ * encrypts a random key, with which both ends sign every message.
+ * A proof is useless for another call, another server or other messages.
  *
- * The values depend on a challenge of the server, which expires. A recorded call therefore cannot be repeated later than
+ * The values depend on a challenge of the called region, which expires. A recorded call therefore cannot be repeated later than
  * the commands in it are recognized by their mutation ids.
+ *
+ * A balancer may bring each call to another process. So all processes of a region accept the same challenges, and a call has a
+ * proof for each secret: during a rotation, the processes know different ones.
  */
 
 /** Secrets of calls. Each list has one secret, or more during a rotation: all are accepted. */
 export interface CallSecrets {
   /** By other region: for calls in both directions. No third region knows them (`sharedSecrets`). */
   readonly regions: ReadonlyMap<string, readonly Uint8Array[]>;
-  /** For calls between the processes of this region. Never known to another region. */
+  /** For calls between the processes of this region, and for its challenges. Never known to another region. */
   readonly processes: readonly Uint8Array[];
 }
 
@@ -36,6 +40,7 @@ export interface CallDescription {
 export type MessagePosition = number | 'response' | 'error';
 
 const macBytes = 32;
+const nonceBytes = 16;
 /**
  * The MAC follows the message as its Protobuf field 15, of wire type 2 and 32 bytes. So a signed message is a valid one, and
  * decoders skip the field.
@@ -44,15 +49,11 @@ const macField = Buffer.of((15 << 3) | 2, macBytes);
 
 /** What both ends of one call share. */
 export class CallKey {
-  readonly proof: Buffer;
   /** As an object, because Node takes several times as long to sign with the bytes of a key. */
   readonly #key: KeyObject;
 
-  constructor(secret: Uint8Array, { caller, callee, path, challenge, nonce }: CallDescription) {
-    const text = ['atoll peer call 1', caller, callee, path, challenge, nonce].join('\n');
-    const derived = createHmac('sha512', secret).update(text).digest();
-    this.proof = derived.subarray(0, macBytes);
-    this.#key = createSecretKey(derived.subarray(macBytes));
+  constructor(bytes: Uint8Array) {
+    this.#key = createSecretKey(bytes);
   }
 
   /** MAC of an `OperatingError` that a call returns instead of a response, in base64url. */
@@ -79,19 +80,35 @@ export class CallKey {
   }
 }
 
-/** The headers of a call, and the key that belongs to them. */
+/** What a secret gives for one call: the proof, and a pad that encrypts the key of the call. */
+function derive(secret: Uint8Array, { caller, callee, path, challenge, nonce }: CallDescription) {
+  const text = ['atoll peer call 1', caller, callee, path, challenge, nonce].join('\n');
+  const derived = createHmac('sha512', secret).update(text).digest();
+  return { proof: derived.subarray(0, macBytes), pad: derived.subarray(macBytes) };
+}
+
+function xor(bytes: Uint8Array, pad: Uint8Array): Uint8Array {
+  return pad.map((byte, at) => byte ^ (bytes[at] ?? 0));
+}
+
+/** Sets the headers of a call, and returns its key. For each secret they have the proof, followed by the encrypted key. */
 export function signCall(
-  secret: Uint8Array,
+  secrets: readonly Uint8Array[],
   call: Omit<CallDescription, 'nonce'>,
   metadata: Metadata,
 ): CallKey {
-  const nonce = randomBytes(16).toString('base64url');
-  const key = new CallKey(secret, { ...call, nonce });
+  const random = randomBytes(macBytes + nonceBytes);
+  const key = random.subarray(0, macBytes);
+  const nonce = random.toString('base64url', macBytes);
+  const proofs = secrets.map((secret) => {
+    const { proof, pad } = derive(secret, { ...call, nonce });
+    return Buffer.concat([proof, xor(key, pad)]).toString('base64url');
+  });
   metadata.set(regionKey, call.caller);
   metadata.set(challengeKey, call.challenge);
   metadata.set(nonceKey, nonce);
-  metadata.set(authorizationKey, `Atoll ${key.proof.toString('base64url')}`);
-  return key;
+  metadata.set(authorizationKey, `Atoll ${proofs.join('.')}`);
+  return new CallKey(key);
 }
 
 /** A call whose caller has proved its region. */
@@ -101,20 +118,21 @@ export interface AuthenticatedCall {
 }
 
 /**
- * Why a call is refused. `expired` means that its challenge is not from this process, or too old: the caller requests a new
+ * Why a call is refused. `expired` means that its challenge is not from this region, or too old: the caller requests a new
  * one and repeats the call.
  */
 export type Refusal = 'expired' | 'unproven';
 
-const challengeMillis = 3_600_000;
+const hourMillis = 3_600_000;
+/** Proofs and MACs of one call that are compared. More than any rotation needs. */
+const secretsMax = 16;
 
 /** Authenticates the calls that a process receives. It needs only their headers. */
 export class CallAuthenticator {
   readonly #region: string;
   readonly #secrets: () => CallSecrets;
-  #challenge = newChallenge();
-  #previousChallenge = newChallenge();
-  #challengedAt = performance.now();
+  /** The last challenge whose MAC was right. Nearly all calls of an hour have the same one. */
+  #verifiedChallenge = '';
 
   /** @param secrets called for each call, because they can change */
   constructor(region: string, secrets: () => CallSecrets) {
@@ -122,42 +140,53 @@ export class CallAuthenticator {
     this.#secrets = secrets;
   }
 
-  /** The challenge for new calls. It is accepted for one to two hours. */
+  /**
+   * The challenge for new calls: the hour by the clock of this process, and its MAC with each secret of the region's processes.
+   * Without the MAC, a wrong server could obtain a call for a later day. It is accepted for one to two hours.
+   */
   challenge(): string {
-    this.#replaceExpired();
-    return this.#challenge;
+    const hour = String(currentHour());
+    return [hour, ...this.#macsOf(hour)].join('.');
   }
 
   authenticate(path: string, metadata: Metadata): AuthenticatedCall | Refusal {
     const caller = onlyText(metadata, regionKey);
     const challenge = onlyText(metadata, challengeKey);
     const nonce = onlyText(metadata, nonceKey);
-    const [, proof] = /^Atoll ([\w-]{43})$/.exec(onlyText(metadata, authorizationKey) ?? '') ?? [];
-    if (caller === undefined || challenge === undefined || nonce === undefined || proof === undefined)
+    const [, proofs] = /^Atoll ([\w.-]+)$/.exec(onlyText(metadata, authorizationKey) ?? '') ?? [];
+    if (caller === undefined || challenge === undefined || nonce === undefined || proofs === undefined)
       return 'unproven';
-    this.#replaceExpired();
-    if (challenge !== this.#challenge && challenge !== this.#previousChallenge) return 'expired';
+    if (!this.#isCurrent(challenge)) return 'expired';
     const { regions, processes } = this.#secrets();
-    const secrets = caller === this.#region ? processes : (regions.get(caller) ?? []);
-    const given = Buffer.from(proof, 'base64url');
-    const description = { caller, callee: this.#region, path, challenge, nonce };
-    const key = secrets
-      .map((secret) => new CallKey(secret, description))
-      .find((candidate) => isEqual(given, candidate.proof));
-    return key === undefined ? 'unproven' : { caller, key };
+    const given = proofs.split('.', secretsMax).map((proof) => Buffer.from(proof, 'base64url'));
+    for (const secret of caller === this.#region ? processes : (regions.get(caller) ?? [])) {
+      const { proof, pad } = derive(secret, { caller, callee: this.#region, path, challenge, nonce });
+      const found = given.find((one) => isEqual(one.subarray(0, macBytes), proof));
+      if (found) return { caller, key: new CallKey(xor(found.subarray(macBytes), pad)) };
+    }
+    return 'unproven';
   }
 
-  #replaceExpired(): void {
-    const periods = Math.floor((performance.now() - this.#challengedAt) / challengeMillis);
-    if (periods === 0) return;
-    this.#previousChallenge = periods === 1 ? this.#challenge : newChallenge();
-    this.#challenge = newChallenge();
-    this.#challengedAt += periods * challengeMillis;
+  /** The next hour counts too: the clock of another process may be a little ahead. */
+  #isCurrent(challenge: string): boolean {
+    const [hour = '', ...macs] = challenge.split('.', 1 + secretsMax);
+    if (!(Math.abs(Number(hour) - currentHour()) <= 1)) return false;
+    if (challenge === this.#verifiedChallenge) return true;
+    const isGiven = (mac: string): boolean => macs.some((one) => isEqual(Buffer.from(one), Buffer.from(mac)));
+    if (!this.#macsOf(hour).some(isGiven)) return false;
+    this.#verifiedChallenge = challenge;
+    return true;
+  }
+
+  #macsOf(hour: string): readonly string[] {
+    return this.#secrets().processes.map((secret) =>
+      createHmac('sha256', secret).update(`atoll challenge\n${hour}`).digest('base64url'),
+    );
   }
 }
 
-function newChallenge(): string {
-  return randomBytes(16).toString('base64url');
+function currentHour(): number {
+  return Math.floor(Date.now() / hourMillis);
 }
 
 /** Compares in constant time. The lengths are public. */

@@ -57,6 +57,11 @@ export const peerMessageBytesMax = 16 * 1024 * 1024;
 const keepaliveMillis = 2000;
 const keepaliveAnswerMillis = 2000;
 
+/** The receiver of a stream sends an empty message this often. */
+export const pulseMillis = 1000;
+/** The sender opens another stream after this time without one. As long as a lost connection takes to be noticed. */
+export const pulseSilenceMillisMax = keepaliveMillis + keepaliveAnswerMillis;
+
 /**
  * The same timeout on the side of the server. Longer, because it cancels all calls of the connection, while a busy client
  * may take seconds to answer a ping. Only memory is lost by waiting.

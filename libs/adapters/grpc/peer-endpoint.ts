@@ -4,8 +4,9 @@ import {
   status,
   type CallOptions,
   type Client,
-  type ClientWritableStream,
+  type ClientDuplexStream,
   type ServiceError,
+  type StatusObject,
 } from '@grpc/grpc-js';
 import { withTimeout } from '../system/with-timeout.js';
 import { signCall, type CallKey, type CallSecrets } from './peer-authentication.js';
@@ -16,6 +17,7 @@ import {
   peerChannelOptions,
   peerMethods,
   peerServiceDefinition,
+  pulseSilenceMillisMax,
   siblingChannelOptions,
 } from './peer-definition.js';
 import { channelSecurityOf, type TlsCertificates } from './tls-certificates.js';
@@ -56,17 +58,15 @@ export interface MessageWriter {
 }
 
 /**
- * A gRPC client for one process. It connects with the first call and reconnects by itself. It signs requests and verifies
- * responses, so it neither reveals a secret to a wrong server nor believes one.
+ * A gRPC client for one address: a process, or a balancer before several. It connects with the first call and reconnects by
+ * itself. It signs requests and verifies responses, so it neither reveals a secret to a wrong server nor believes one.
  */
 export class PeerEndpoint {
   readonly address: string;
   readonly #options: EndpointOptions;
   readonly #client: Client;
-  /** From the process that answers at the address now. Calls share one request for it. */
+  /** Calls share one request for it. */
   #challenge: Promise<string> | undefined;
-  /** Position of the secret for calls. The called region has several while it replaces its signing key. */
-  #secretAt = 0;
   #callsInFlight = 0;
 
   constructor(options: EndpointOptions) {
@@ -126,12 +126,12 @@ export class PeerEndpoint {
     this.#client.close();
   }
 
-  /** @param retries one for an expired challenge, and one for each further secret */
+  /** @param mayRepeat whether the challenge may have expired */
   async #callSigned(
     path: string,
     message: Uint8Array,
     deadline: number,
-    retries = this.#secrets().length - (this.#challenge === undefined ? 1 : 0),
+    mayRepeat = this.#challenge !== undefined,
   ): Promise<Buffer> {
     const challenge = this.#currentChallenge();
     const { key, metadata } = await this.#sign(path, challenge, deadline);
@@ -142,11 +142,10 @@ export class PeerEndpoint {
       return Buffer.from(response.buffer, response.byteOffset, response.byteLength);
     } catch (error) {
       if (!isServiceError(error)) throw error;
-      // The challenge may have expired, or another process may answer at the address the next time.
-      if (error.code === status.UNAUTHENTICATED || error.code === status.UNAVAILABLE)
-        this.#forget(challenge, error);
-      if (error.code === status.UNAUTHENTICATED && retries > 0)
-        return this.#callSigned(path, message, deadline, retries - 1);
+      if (error.code === status.UNAUTHENTICATED) {
+        this.#forget(challenge);
+        if (mayRepeat) return this.#callSigned(path, message, deadline, false);
+      }
       throw withVerifiedCode(error, key);
     }
   }
@@ -154,21 +153,19 @@ export class PeerEndpoint {
   async #openSigned(
     path: string,
     onEnd: () => void,
-  ): Promise<{ readonly stream: ClientWritableStream<Buffer>; readonly key: CallKey }> {
+  ): Promise<{ readonly stream: ClientDuplexStream<Buffer, Buffer>; readonly key: CallKey }> {
     const challenge = this.#currentChallenge();
     const { key, metadata } = await this.#sign(path, challenge, Date.now() + challengeMillisMax);
-    const stream = this.#client.makeClientStreamRequest<Buffer, Buffer>(
-      path,
-      sameBytes,
-      sameBytes,
-      metadata,
-      {}, // no deadline: keepalive pings detect a lost connection
-      (error) => {
-        this.#forget(challenge, error); // the next stream may lead to another process
-        onEnd();
-      },
-    );
+    const stream = this.#client.makeBidiStreamRequest<Buffer, Buffer>(path, sameBytes, sameBytes, metadata);
+    // A balancer answers the pings of the connection itself, also if the process behind it hangs.
+    const silence = setTimeout(() => stream.cancel(), pulseSilenceMillisMax).unref();
+    stream.on('data', () => silence.refresh());
     stream.on('error', () => undefined);
+    stream.once('status', ({ code }: StatusObject) => {
+      clearTimeout(silence);
+      if (code === status.UNAUTHENTICATED) this.#forget(challenge);
+      onEnd();
+    });
     return { stream, key };
   }
 
@@ -180,10 +177,9 @@ export class PeerEndpoint {
     const { caller, callee } = this.#options;
     const challenge = await withTimeout(deadline - Date.now(), 'GetChallenge', requested);
     const secrets = this.#secrets();
-    const secret = secrets[this.#secretAt % secrets.length];
-    if (secret === undefined) throw new Error(`there is no secret for calls to region ${callee}`);
+    if (secrets.length === 0) throw new Error(`there is no secret for calls to region ${callee}`);
     const metadata = new Metadata();
-    const key = signCall(secret, { caller, callee, path, challenge }, metadata);
+    const key = signCall(secrets, { caller, callee, path, challenge }, metadata);
     return { key, metadata };
   }
 
@@ -202,10 +198,8 @@ export class PeerEndpoint {
   }
 
   /** Does nothing if a concurrent call has requested another challenge since. */
-  #forget(challenge: Promise<string>, error?: ServiceError | null): void {
-    if (this.#challenge !== challenge) return;
-    this.#challenge = undefined;
-    if (error?.code === status.UNAUTHENTICATED) this.#secretAt += 1;
+  #forget(challenge: Promise<string>): void {
+    if (this.#challenge === challenge) this.#challenge = undefined;
   }
 
   async #requestChallenge(): Promise<string> {

@@ -13,7 +13,7 @@ import { startPeerServer, type PeerServer } from './peer-service.js';
 
 const secrets = {
   regions: new Map(['us', 'eu', 'ap'].map((region, index) => [region, [Buffer.alloc(32, index)]])),
-  processes: [],
+  processes: [Buffer.from('of us')],
 };
 const callsToUs = new CallAuthenticator('us', () => secrets);
 const pathOf = (method: string) => `/atoll.peer.v1.Peer/${method}`;
@@ -22,7 +22,7 @@ const pathOf = (method: string) => `/atoll.peer.v1.Peer/${method}`;
 function callOfEu(method: string): { readonly headers: Record<string, string>; readonly key: CallKey } {
   const metadata = new Metadata();
   const call = { caller: 'eu', callee: 'us', path: pathOf(method), challenge: callsToUs.challenge() };
-  const key = signCall(secrets.regions.get('eu')![0]!, call, metadata);
+  const key = signCall(secrets.regions.get('eu')!, call, metadata);
   return { headers: metadata.getMap() as Record<string, string>, key };
 }
 const range = { shard: 0, actor: 'us~1', from: 1, limit: 1, bytesMax: 1 };
@@ -88,8 +88,8 @@ describe('the peer service', () => {
 
   it('serves all calls that use an expired challenge, after one request for a new one', async () => {
     await expectServed();
-    const now = performance.now() + 3 * 3_600_000;
-    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now);
+    const now = Date.now() + 3 * 3_600_000;
+    const clock = vi.spyOn(Date, 'now').mockImplementation(() => now);
     const requested = vi.spyOn(callsToUs, 'challenge');
     try {
       const calls = Array.from({ length: 100 }, () => ap.fetch('us', range));
@@ -99,6 +99,19 @@ describe('the peer service', () => {
       clock.mockRestore();
       requested.mockRestore();
     }
+  });
+
+  it('refuses a challenge for this hour that no process of the region has made', async () => {
+    const stranger = new CallAuthenticator('us', () => ({ ...secrets, processes: [Buffer.from('guessed')] }));
+    const path = pathOf('Request');
+    const resultWith = (challenge: string): unknown => {
+      const metadata = new Metadata();
+      signCall(secrets.regions.get('eu')!, { caller: 'eu', callee: 'us', path, challenge }, metadata);
+      return callsToUs.authenticate(path, metadata);
+    };
+    expect(resultWith(callsToUs.challenge())).toMatchObject({ caller: 'eu' });
+    for (const challenge of [stranger.challenge(), stranger.challenge().split('.')[0]!, '', 'x.y'])
+      expect(resultWith(challenge)).toBe('expired');
   });
 
   it('ends a stream with a notification that the engine cannot read, and nothing else', async () => {

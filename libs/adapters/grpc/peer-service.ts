@@ -3,7 +3,7 @@ import {
   Server,
   status,
   type sendUnaryData,
-  type ServerReadableStream,
+  type ServerDuplexStream,
   type ServerUnaryCall,
   type ServiceError,
   type UntypedServiceImplementation,
@@ -33,6 +33,7 @@ import {
   peerServerOptions,
   peerServiceDefinition,
   peerServiceName,
+  pulseMillis,
 } from './peer-definition.js';
 import { authenticatedCall, peerRules, type PeerRulesOptions } from './peer-rules.js';
 import { serverCredentialsOf } from './tls-certificates.js';
@@ -169,14 +170,18 @@ function stream<Message>(
   method: string,
   receive: (caller: string, message: Message) => boolean,
 ) {
-  return (call: ServerReadableStream<Buffer, Buffer>, callback: sendUnaryData<Buffer>): void => {
+  return (call: ServerDuplexStream<Buffer, Buffer>): void => {
     const { caller, key } = authenticatedCall(call.metadata);
+    const pulse = setInterval(() => call.writableLength === 0 && call.write(Buffer.alloc(0)), pulseMillis);
     let hasEnded = false;
     const end = (error: Partial<ServiceError> | null): void => {
       if (hasEnded) return;
       hasEnded = true;
-      if (error) onRejected?.(`${call.getPath()} from ${caller}: ${error.details}`);
-      callback(error, Buffer.alloc(0));
+      clearInterval(pulse);
+      if (error === null) return void call.end();
+      onRejected?.(`${call.getPath()} from ${caller}: ${error.details}`);
+      // grpc-js sends an error of the stream as its status.
+      call.emit('error', error);
     };
     // The caller has closed or lost the stream. It opens another one later.
     for (const event of ['error', 'cancelled', 'end']) call.on(event, () => end(null));

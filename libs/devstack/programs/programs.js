@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'go' | 'prometheus' | 'promtool' | 'chromium' | 'docker' | 'mmdebstrap'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'go' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'docker' | 'mmdebstrap'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -89,6 +89,15 @@ export const programs = {
     commands: ['promtool'],
     places: [],
     packages: { debian: 'prometheus', homebrew: 'prometheus' },
+  },
+  nginx: {
+    title: 'nginx',
+    oldest: '1.20',
+    usedFor: 'balances gRPC calls in a test',
+    commands: ['nginx'],
+    versionArgument: '-v',
+    places: ['/usr/sbin'],
+    packages: { debian: 'nginx-light', homebrew: 'nginx' },
   },
   chromium: {
     title: 'Chromium',
