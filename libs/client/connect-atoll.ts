@@ -1,3 +1,4 @@
+import { systemClock, type Clock } from './clock.js';
 import { AtollError } from './errors.js';
 import { Failover } from './failover.js';
 import { createRegionClient, type RegionClient } from './region-client.js';
@@ -65,10 +66,12 @@ export function combineRegions<D>(
     connectMillis = connectMillisDefault,
     timeoutMillis = timeoutMillisDefault,
     refreshMillis = refreshMillisDefault,
-  }: Omit<AtollOptions, 'regions' | 'token'> & Partial<Pick<ClientContext, 'refreshMillis'>>,
+    clock = systemClock,
+  }: Omit<AtollOptions, 'regions' | 'token'> &
+    Partial<Pick<ClientContext, 'refreshMillis'>> & { readonly clock?: Clock },
 ): AtollClient<D> {
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));
-  const failover = new Failover(byDistance, { connectMillis, timeoutMillis });
+  const failover = new Failover(byDistance, { connectMillis, timeoutMillis }, clock);
   const feeds = new SharedFeeds(failover);
   return {
     session: (options) => createSession<D>({ failover, feeds, refreshMillis }, options),

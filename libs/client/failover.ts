@@ -1,4 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, type Clock } from './clock.js';
 import type { AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import { decideRetry, noAttempts, showsRegionDown, wasSentInVain } from './retry-decision.js';
@@ -73,6 +73,7 @@ export class Failover {
   constructor(
     regions: readonly RegionClient[],
     private readonly options: FailoverOptions,
+    readonly clock: Clock,
   ) {
     this.names = regions.map(({ region }) => region);
     this.targets = regions.map((client) => ({
@@ -113,14 +114,14 @@ export class Failover {
     send: (region: RegionClient, signal: AbortSignal) => Promise<T>,
     { onlyRegion, isFinal }: CallRules = {},
   ): Promise<T> {
-    const deadline = performance.now() + this.options.timeoutMillis;
+    const deadline = this.clock.monotonicMillis() + this.options.timeoutMillis;
     const regions = onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names;
     let next = { regions, attempts: noAttempts };
     for (let tries = 1; ; tries += 1) {
       const target = this.choose(next.regions);
       try {
         const result = await this.watch(target, send, deadline);
-        target.respondedMillis = performance.now();
+        target.respondedMillis = this.clock.monotonicMillis();
         this.retryBudget.succeeded();
         return result;
       } catch (thrown) {
@@ -133,10 +134,11 @@ export class Failover {
           regions,
           down: this.down.map(({ region }) => region),
           isBudgetSpent: this.retryBudget.isSpent,
-          isPastDeadline: performance.now() > deadline,
+          isPastDeadline: this.clock.monotonicMillis() > deadline,
         });
         if (decision.kind === 'fail') throw decision.error;
-        if (decision.kind === 'pause') await sleep(backoffMillis(tries));
+        if (decision.kind === 'pause')
+          await sleep(this.clock, backoffMillis(tries, undefined, this.clock.fraction()));
         next = decision;
       }
     }
@@ -144,7 +146,7 @@ export class Failover {
 
   private recordFailure(target: Target, error: AtollError): void {
     if (showsRegionDown(error)) target.isDown = true;
-    else target.respondedMillis = performance.now();
+    else target.respondedMillis = this.clock.monotonicMillis();
     if (wasSentInVain(error)) this.retryBudget.failed();
   }
 
@@ -157,15 +159,15 @@ export class Failover {
   async check(region: RegionClient, ageMillisMax = 0): Promise<boolean> {
     const target = this.targets.find(({ client }) => client === region);
     if (target === undefined) throw new Error(`${region.region} is not a region of this client`);
-    if (performance.now() - target.readyMillis < ageMillisMax) return true;
+    if (this.clock.monotonicMillis() - target.readyMillis < ageMillisMax) return true;
     target.check ??= this.sendCheck(target).finally(() => (target.check = undefined));
     return target.check;
   }
 
   private async sendCheck(target: Target): Promise<boolean> {
-    const sentMillis = performance.now();
+    const sentMillis = this.clock.monotonicMillis();
     const isReady = await target.client.isReady(this.options.connectMillis);
-    if (isReady === true) target.readyMillis = performance.now();
+    if (isReady === true) target.readyMillis = this.clock.monotonicMillis();
     // In a region that is slow under load, health requests are late as well. It responds to other calls in the meantime.
     const isSilent = isReady === undefined && target.respondedMillis < sentMillis;
     target.isDown = isReady === false || isSilent;
@@ -183,7 +185,7 @@ export class Failover {
   }
 
   private probe(target: Target): void {
-    const now = performance.now();
+    const now = this.clock.monotonicMillis();
     if (now - target.probedMillis < probeIntervalMillis) return;
     target.probedMillis = now;
     void this.check(target.client);
@@ -203,10 +205,10 @@ export class Failover {
     const abort = new AbortController();
     const response = send(client, abort.signal);
     let wasDown = false;
-    while (!(await settlesWithin(response, this.options.connectMillis))) {
+    while (!(await settlesWithin(this.clock, response, this.options.connectMillis))) {
       if ((await this.check(client)) && !wasDown) continue;
       wasDown = true;
-      if ((this.serving.length > 0 && !this.retryBudget.isSpent) || performance.now() > deadline) {
+      if ((this.serving.length > 0 && !this.retryBudget.isSpent) || this.clock.monotonicMillis() > deadline) {
         abort.abort(new Error('no response, nor to a health request'));
         // The response may have arrived in the meantime.
         return response;
@@ -217,11 +219,11 @@ export class Failover {
   }
 }
 
-function settlesWithin(work: Promise<unknown>, millis: number): Promise<boolean> {
+function settlesWithin(clock: Clock, work: Promise<unknown>, millis: number): Promise<boolean> {
   return new Promise((resolve) => {
-    const timer = setTimeout(() => resolve(false), millis);
+    const cancel = clock.after(millis, () => resolve(false));
     const settled = (): void => {
-      clearTimeout(timer);
+      cancel();
       resolve(true);
     };
     work.then(settled, settled);

@@ -1,4 +1,5 @@
 /** `@atoll/client/internal`: what the other packages of Atoll share with the client. It can change in any release. */
+export type { Clock } from './clock.js';
 export { combineRegions } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
 export { connectHttp, type HttpCall, type HttpConnection } from './http-connection.js';

@@ -76,9 +76,9 @@ export function classifyFailure(error: unknown): {
 }
 
 /** Exponential backoff. Half of the pause is random, so that clients do not retry in step. */
-export function backoffMillis(tries: number, millisMax = pauseMillisMax): number {
+export function backoffMillis(tries: number, millisMax = pauseMillisMax, fraction = Math.random()): number {
   const whole = Math.min(millisMax, pauseMillisFirst * 2 ** (tries - 1));
-  return whole / 2 + (Math.random() * whole) / 2;
+  return whole / 2 + (fraction * whole) / 2;
 }
 
 /** Longer than a region takes to restart. */

@@ -1,5 +1,5 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Notice } from '@atoll/api/types.js';
+import { sleep } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
 import type { Feed, FeedQuery } from '../feed.js';
@@ -29,14 +29,15 @@ export function followChanges<T>(
   { queryAfter, convert, onOpen }: FollowRules<T>,
 ): AsyncIterableIterator<T> {
   let running: { readonly region: RegionClient; readonly feed: Feed } | undefined;
+  const { clock } = failover;
   let isStopped = false;
   let lastMillis = 0;
 
   /** Breaks the connection if the region has stopped to respond. A lost host does not close it. */
   const watch = async (watched: NonNullable<typeof running>): Promise<void> => {
     while (running === watched && !isStopped) {
-      await sleep(silenceMillis, undefined, { ref: false });
-      const isSilent = performance.now() - lastMillis >= silenceMillis;
+      await sleep(clock, silenceMillis, true);
+      const isSilent = clock.monotonicMillis() - lastMillis >= silenceMillis;
       if (running !== watched || !isSilent) continue;
       if (!(await failover.check(watched.region, silenceMillis))) watched.feed.stop();
     }
@@ -52,14 +53,14 @@ export function followChanges<T>(
         });
         if (isStopped) return;
         after ??= running.feed.start;
-        lastMillis = performance.now();
+        lastMillis = clock.monotonicMillis();
         void watch(running);
         onOpen?.(running.region);
         for await (const notice of running.feed) {
           if (isStopped) return;
           yield convert(notice);
           after = notice.position;
-          lastMillis = performance.now();
+          lastMillis = clock.monotonicMillis();
         }
       } catch (error) {
         if (error === stopped) return;
@@ -68,7 +69,7 @@ export function followChanges<T>(
         running?.feed.stop();
         running = undefined;
       }
-      if (!isStopped) await sleep(reconnectMillis);
+      if (!isStopped) await sleep(clock, reconnectMillis);
     }
   })();
 

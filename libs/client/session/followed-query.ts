@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
+import { sleep, type Clock } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { CallOptions, RegionClient } from '../region-client.js';
 import { mayMatch } from './may-match.js';
@@ -156,12 +156,12 @@ export class FollowedQuery<E> implements LiveList<E> {
     while (!this.ended) {
       const leftMillis = this.millisLeftOf(this.pauseMillis);
       if (this.region !== undefined && leftMillis === 0) return this.region;
-      let timer: NodeJS.Timeout | undefined;
+      let cancel: (() => void) | undefined;
       await new Promise<void>((resolve) => {
         this.wake = resolve;
-        if (leftMillis > 0) timer = setTimeout(resolve, leftMillis);
+        if (leftMillis > 0) cancel = this.clock.after(leftMillis, resolve);
       });
-      clearTimeout(timer);
+      cancel?.();
     }
     if (this.ended.error !== undefined) throw this.ended.error;
     return undefined;
@@ -169,7 +169,11 @@ export class FollowedQuery<E> implements LiveList<E> {
 
   /** The rest of a pause that began with the last request, or with its failure. */
   private millisLeftOf(pauseMillis: number): number {
-    return Math.max(0, this.startedMillis + pauseMillis - performance.now());
+    return Math.max(0, this.startedMillis + pauseMillis - this.clock.monotonicMillis());
+  }
+
+  private get clock(): Clock {
+    return this.parent.client.failover.clock;
   }
 
   private get pauseMillis(): number {
@@ -205,7 +209,7 @@ export class FollowedQuery<E> implements LiveList<E> {
     } catch (error) {
       if (!canContinueAfter(error)) throw error;
       this.isOutdated = true;
-      this.startedMillis = performance.now();
+      this.startedMillis = this.clock.monotonicMillis();
       return undefined;
     } finally {
       this.running = undefined;
@@ -228,8 +232,9 @@ export class FollowedQuery<E> implements LiveList<E> {
     try {
       cancel.throwIfAborted();
       const maxWaitMillis = this.startedMillis === -Infinity ? call.maxWaitMillis : waitMillisMax;
-      while (this.millisLeftOf(queryIntervalMillis) > 0) await sleep(this.millisLeftOf(queryIntervalMillis));
-      this.startedMillis = performance.now();
+      while (this.millisLeftOf(queryIntervalMillis) > 0)
+        await sleep(this.clock, this.millisLeftOf(queryIntervalMillis));
+      this.startedMillis = this.clock.monotonicMillis();
       if (query.range !== undefined && this.orderBy === undefined) {
         const described = (await region.types({ signal })).find(({ name }) => name === type);
         this.orderBy = described?.indexes[query.index]?.orderBy ?? undefined;

@@ -52,7 +52,7 @@ export class SessionContext {
     { token, request }: SessionOptions,
   ) {
     this.failover = client.failover;
-    this.tokens = new SessionTokens(token);
+    this.tokens = new SessionTokens(token, client.failover.clock);
     this.ids = request && RequestIds.of(request);
   }
 

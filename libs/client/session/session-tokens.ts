@@ -1,3 +1,5 @@
+import type { Clock } from '../clock.js';
+
 /** A session that has set tokens aside asks for them again after this time. */
 const asideMillis = 10_000;
 /** With more tokens than this, the headers of a request could become too long. */
@@ -13,7 +15,10 @@ export class SessionTokens {
   private aside: ReadonlySet<string> = new Set();
   private asideSinceMillis = 0;
 
-  constructor(text: string | undefined) {
+  constructor(
+    text: string | undefined,
+    private readonly clock: Clock,
+  ) {
     this.tokens = new Set(partsOf(text));
   }
 
@@ -24,7 +29,8 @@ export class SessionTokens {
 
   /** The tokens to send with the next request. */
   get current(): string | undefined {
-    if (this.aside.size > 0 && performance.now() - this.asideSinceMillis > asideMillis) this.takeBack();
+    if (this.aside.size > 0 && this.clock.monotonicMillis() - this.asideSinceMillis > asideMillis)
+      this.takeBack();
     return joined([...this.tokens]);
   }
 
@@ -56,7 +62,7 @@ export class SessionTokens {
     const parts = partsOf(sent);
     for (const part of parts) this.tokens.delete(part);
     this.aside = new Set([...this.aside, ...parts]);
-    this.asideSinceMillis = performance.now();
+    this.asideSinceMillis = this.clock.monotonicMillis();
   }
 
   /** The next request has the tokens again that were set aside. */

@@ -1,0 +1,30 @@
+/** Time, and the jitter of pauses. The simulation has its own. */
+export interface Clock {
+  /** Milliseconds since 1970. */
+  wallMillis(): number;
+  /** Never goes back. */
+  monotonicMillis(): number;
+  /**
+   * Runs `action` once, unless the returned function is called first.
+   *
+   * @param isBackground the timer does not keep the process running
+   */
+  after(millis: number, action: () => void, isBackground?: boolean): () => void;
+  /** Uniform in [0, 1). */
+  fraction(): number;
+}
+
+export const systemClock: Clock = {
+  wallMillis: () => Date.now(),
+  monotonicMillis: () => performance.now(),
+  after(millis, action, isBackground = false) {
+    const timer = setTimeout(action, millis);
+    if (isBackground) timer.unref();
+    return () => clearTimeout(timer);
+  },
+  fraction: () => Math.random(),
+};
+
+export function sleep(clock: Clock, millis: number, isBackground?: boolean): Promise<void> {
+  return new Promise((resolve) => void clock.after(millis, resolve, isBackground));
+}
