@@ -3,6 +3,14 @@ export type { Clock } from './clock.js';
 export { combineRegions } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
 export { connectHttp, type HttpCall, type HttpConnection } from './http-connection.js';
+export { createLive } from './live/create-live.js';
+export {
+  createMemoryStore,
+  type Environment,
+  type RecordStore,
+  type TabMessage,
+} from './live/environment.js';
+export type { EntityRecord } from './live/record.js';
 export * from './live/wire.js';
 export { digestOf } from './mutation-id.js';
 export { backoffMillis, classifyFailure, retryRead, retryWrite, type RetryOutcome } from './retry.js';

@@ -1,0 +1,166 @@
+/// <reference lib="dom" />
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { createMemoryStore, type Environment, type RecordStore, type TabMessage } from './environment.js';
+import type { EntityRecord } from './record.js';
+import type { SyncResponse, WatchEvent } from './wire.js';
+
+type HeaderValues = Readonly<Record<string, string>>;
+
+export interface LiveOptions {
+  /** The path or URL of the service's `LiveController`, for example `/live`. */
+  readonly url: string;
+  /** The id of the person who is signed in. The service compares it with the authenticated one. */
+  readonly person: string | number;
+  /** Called for each request, for example to add `Authorization`. */
+  readonly headers?: () => HeaderValues | Promise<HeaderValues>;
+  /** As for `fetch`. Default: `same-origin`. Cookies for another origin need `include`. */
+  readonly credentials?: 'omit' | 'same-origin' | 'include';
+}
+
+/** The environment of a tab. Without IndexedDB or Web Locks, as in server-side rendering, it shares nothing and opens nothing. */
+export function createBrowserEnvironment({ url, person, headers, credentials }: LiveOptions): Environment {
+  const base = url.replace(/\/+$/, '');
+  const name = `atoll-live ${base} ${person}`;
+  const isShared = 'indexedDB' in globalThis && globalThis.navigator?.locks !== undefined;
+  const channel = isShared ? new BroadcastChannel(name) : undefined;
+
+  async function post(route: string, body: unknown, signal: AbortSignal): Promise<Response> {
+    const aborted = new Promise<never>((_, reject) => signal.addEventListener('abort', reject));
+    const own = await Promise.race([aborted, (async () => headers?.())()]);
+    const all = new Headers(own);
+    all.set('content-type', 'application/json');
+    const request = { method: 'POST', headers: all, body: JSON.stringify(body), credentials, signal };
+    return fetch(`${base}/${route}`, request);
+  }
+
+  return {
+    async sync(request, signal) {
+      const response = await post('sync', request, signal);
+      const text = await response.text();
+      return response.ok ? (parseJson(text) as SyncResponse) : { status: response.status };
+    },
+    async watch(request, onEvent, signal) {
+      const { ok, status, body } = await post('watch', request, signal);
+      if (!ok || body === null) return { status };
+      await readEvents(body, onEvent);
+      return undefined;
+    },
+    store: isShared ? createIndexedStore(name) : createMemoryStore(),
+    lock: async (key, stealAfterMillis) => (isShared ? lock(`${name} ${key}`, stealAfterMillis) : () => {}),
+    broadcast: (message) => channel?.postMessage(message),
+    listen(onMessage, onWake) {
+      const listening = new AbortController();
+      const options = { signal: listening.signal };
+      channel?.addEventListener('message', ({ data }) => onMessage(data as TabMessage));
+      globalThis.document?.addEventListener('visibilitychange', onWake, options);
+      for (const event of ['online', 'offline']) globalThis.addEventListener?.(event, onWake, options);
+      return () => {
+        listening.abort();
+        channel?.close();
+      };
+    },
+    isVisible: () => globalThis.document?.visibilityState !== 'hidden',
+    wallMillis: () => Date.now(),
+    after(millis, callback) {
+      const timer = setTimeout(callback, millis);
+      return () => clearTimeout(timer);
+    },
+    random: () => (crypto.getRandomValues(new Uint32Array(1))[0] ?? 0) / 2 ** 32,
+    report: (error) => console.error(error),
+  };
+}
+
+async function readEvents(
+  body: NonNullable<Response['body']>,
+  onEvent: (event: WatchEvent) => void,
+): Promise<void> {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let read = await reader.read(); !read.done; read = await reader.read()) {
+    const lines = read.value.split('\n');
+    lines[0] = rest + lines[0];
+    rest = lines.pop() ?? '';
+    for (const line of lines) if (line.startsWith('data:')) onEvent(parseJson(line.slice(5)) as WatchEvent);
+  }
+}
+
+function lock(name: string, stealAfterMillis: number): Promise<() => void> {
+  const request = (options: LockOptions): Promise<() => void> =>
+    new Promise((granted, failed) => {
+      // A stolen lock rejects too. That has no effect, because it was granted before.
+      navigator.locks.request(name, options, () => new Promise<void>(granted)).catch(failed);
+    });
+  return request({ signal: AbortSignal.timeout(stealAfterMillis) }).catch(() => request({ steal: true }));
+}
+
+/** Continues in memory if the database cannot be opened at first, as in some private windows. */
+function createIndexedStore(name: string): RecordStore {
+  const storeName = 'records';
+  let memory: RecordStore | undefined;
+  let wasOpen = false;
+  let connection: Promise<IDBDatabase | undefined> | undefined;
+
+  const open = (): Promise<IDBDatabase> =>
+    new Promise((resolve, reject) => {
+      const request = indexedDB.open(name, 1);
+      request.onupgradeneeded = () => request.result.createObjectStore(storeName);
+      request.onerror = () => reject(request.error);
+      request.onsuccess = () => {
+        const database = request.result;
+        database.onclose = database.onversionchange = () => {
+          database.close();
+          connection = undefined;
+        };
+        wasOpen = true;
+        resolve(database);
+      };
+    });
+
+  async function transact<T>(
+    inDatabase: (records: IDBObjectStore) => IDBRequest<T>,
+    inMemory: (store: RecordStore) => Promise<T | void>,
+    mustFlush = false,
+  ): Promise<T> {
+    const database = await (connection ??= open().catch((error: unknown) => {
+      if (!wasOpen) return undefined;
+      connection = undefined;
+      throw error;
+    }));
+    if (database === undefined) return inMemory((memory ??= createMemoryStore())) as Promise<T>;
+    return new Promise((resolve, reject) => {
+      const durability = mustFlush ? 'strict' : 'relaxed';
+      const transaction = database.transaction(storeName, 'readwrite', { durability });
+      const request = inDatabase(transaction.objectStore(storeName));
+      transaction.oncomplete = () => resolve(request.result);
+      transaction.onabort = () => reject(transaction.error);
+    });
+  }
+
+  return {
+    isDurable: () => memory === undefined,
+    readAll: () =>
+      transact<readonly EntityRecord[]>(
+        (records) => records.getAll() as IDBRequest,
+        (store) => store.readAll(),
+      ),
+    async update(key, change, mustFlush) {
+      const inDatabase = (records: IDBObjectStore): IDBRequest => {
+        const request = records.get(key);
+        request.onsuccess = () => {
+          const stored = request.result as EntityRecord | undefined;
+          const record = change(stored);
+          if (record === stored) return;
+          if (record === undefined) records.delete(key);
+          else records.put(record, key);
+        };
+        return request;
+      };
+      await transact(inDatabase, (store) => store.update(key, change), mustFlush);
+    },
+    clear: () =>
+      transact(
+        (records) => records.clear(),
+        (store) => store.clear(),
+      ),
+  };
+}

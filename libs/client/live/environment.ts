@@ -1,0 +1,117 @@
+import type { EntityRecord } from './record.js';
+import type { SyncRequest, SyncResponse, WatchEvent, WatchRequest } from './wire.js';
+
+/** An HTTP status other than 200. */
+export interface HttpFailure {
+  readonly status: number;
+}
+
+/** Tells other tabs to read a record again, or that all records were deleted. */
+export type TabMessage = { readonly changed: string } | { readonly isCleared: true };
+
+/** The records of one person, shared by all tabs. Transactions are atomic, and those of one tab end in the order of the calls. */
+export interface RecordStore {
+  /** False if the records end with the tab. */
+  isDurable(): boolean;
+  readAll(): Promise<readonly EntityRecord[]>;
+  /**
+   * One transaction.
+   *
+   * @param change returns the new record; its argument to write nothing; `undefined` to delete. It does not modify its argument.
+   * @param mustFlush the write has to survive a loss of power
+   */
+  update(
+    key: string,
+    change: (record: EntityRecord | undefined) => EntityRecord | undefined,
+    mustFlush?: boolean,
+  ): Promise<void>;
+  clear(): Promise<void>;
+}
+
+/** Everything outside the page, for one tab and person. `browser.ts` has the real one; a simulation gives its own. */
+export interface Environment {
+  /** Rejects if no response arrives, and at once after `signal`. */
+  sync(request: SyncRequest, signal: AbortSignal): Promise<SyncResponse | HttpFailure>;
+  /** Resolves with `undefined` when the service ends the stream. Rejects if the stream breaks. */
+  watch(
+    request: WatchRequest,
+    onEvent: (event: WatchEvent) => void,
+    signal: AbortSignal,
+  ): Promise<HttpFailure | undefined>;
+  readonly store: RecordStore;
+  /**
+   * Waits for a lock among the tabs, and returns the function that releases it. A lock ends with its tab.
+   *
+   * @param stealAfterMillis after this wait, the lock is taken from its holder, which is not told
+   */
+  lock(name: string, stealAfterMillis: number): Promise<() => void>;
+  /** To all other tabs. */
+  broadcast(message: TabMessage): void;
+  /**
+   * @param onWake called when the tab is shown or hidden, and when the network comes or goes
+   * @returns the function that stops listening
+   */
+  listen(onMessage: (message: TabMessage) => void, onWake: () => void): () => void;
+  isVisible(): boolean;
+  /** The clock of the device, in milliseconds since 1970. It can be wrong, and can jump. */
+  wallMillis(): number;
+  /** Starts a timer, and returns the function that cancels it. */
+  after(millis: number, callback: () => void): () => void;
+  /** From 0 to below 1, with 32 random bits. */
+  random(): number;
+  /** Receives errors that no caller can get: those of listeners and of the store. */
+  report(error: unknown): void;
+}
+
+/** Records that end with the tab. */
+export function createMemoryStore(): RecordStore {
+  const records = new Map<string, EntityRecord>();
+  return {
+    isDurable: () => false,
+    readAll: async () => [...records.values()],
+    async update(key, change) {
+      const record = change(records.get(key));
+      if (record === undefined) records.delete(key);
+      else records.set(key, record);
+    },
+    clear: async () => records.clear(),
+  };
+}
+
+export function randomHex(environment: Environment, digits: number): string {
+  return Array.from({ length: digits }, () => Math.floor(environment.random() * 16).toString(16)).join('');
+}
+
+const backoffMillisMax = 30_000;
+
+/** A timer that only says whether it runs. */
+export class Pause {
+  private cancel: (() => void) | undefined;
+
+  constructor(
+    private readonly environment: Environment,
+    private readonly onEnd: () => void,
+  ) {}
+
+  get isRunning(): boolean {
+    return this.cancel !== undefined;
+  }
+
+  start(millis: number): void {
+    this.stop();
+    this.cancel = this.environment.after(millis, () => {
+      this.cancel = undefined;
+      this.onEnd();
+    });
+  }
+
+  /** Exponential backoff with jitter: 200 to 400 ms after the first attempt, and at most 30 s. */
+  backOff(attempts: number): void {
+    this.start(Math.min(backoffMillisMax, 200 * 2 ** attempts) * (0.5 + this.environment.random() / 2));
+  }
+
+  stop(): void {
+    this.cancel?.();
+    this.cancel = undefined;
+  }
+}

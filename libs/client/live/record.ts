@@ -1,0 +1,247 @@
+/**
+ * What all tabs of a person store about one entity, and how a new change enters it. `round.ts` takes the changes from there.
+ *
+ * ```
+ * waiting ──key──▶ unanswered ──dot──▶ stored ──value taken──▶ kept (the last 100; not pending)
+ *                    │     ▲                                     │
+ *                 refusal  └──────── the region lacks it ────────┘
+ * ```
+ *
+ * All functions are pure. The names in backticks before comments are those of the rules in ADR 0034.
+ */
+import type { EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
+import { preview, targetOf, valueAt } from './preview.js';
+import { covers } from './values.js';
+import type { EntityVersion, FieldDescriptions, SyncChange } from './wire.js';
+
+export interface Edit extends Pick<SyncChange, 'kind' | 'operations'> {
+  readonly id: string;
+}
+
+export interface Change extends Edit {
+  /** The version at which the page last showed the fields of the change without a pending change. */
+  readonly seen: Seen;
+  /** The values that the person saw where the change writes multi-value fields. */
+  readonly saw: readonly Json[];
+  /** Absent while the change is waiting. With a key, the content does not change: it is part of the mutation id. */
+  readonly key?: string | undefined;
+  readonly observed?: Seen | undefined;
+  /** Attempts that may have stored it. */
+  readonly tries: number;
+  readonly dot?: { readonly actor: string; readonly seq: number } | undefined;
+  /** True if `value` of the record contains the change. */
+  readonly isInValue?: boolean;
+}
+
+export interface StoredRefusal extends Edit {
+  /** For the person. */
+  readonly reason: string;
+  /** `permission_denied` for a rule of the service; otherwise a code of docs/reference/errors.md. */
+  readonly code: string;
+  /** True if an earlier attempt may have stored the change. The value shows whether it did. */
+  readonly isUndecided: boolean;
+  /** For edits of a live text: the whole text as the person had it. */
+  readonly text?: string | undefined;
+}
+
+/** The Yjs document of a text field, without pending updates. */
+export interface ConfirmedText {
+  readonly document: string;
+  readonly stateVector: string;
+  /** The version of the last response that was merged. */
+  readonly seen: Seen;
+  /** True if the region had another text at that version. */
+  readonly differs: boolean;
+}
+
+export interface EntityRecord extends EntityRef {
+  /** `undefined` before the first response; `null` if the entity does not exist. */
+  readonly value: JsonObject | null | undefined;
+  readonly seen: Seen;
+  readonly conflicts: readonly string[];
+  readonly fields?: FieldDescriptions | undefined;
+  readonly session?: string | undefined;
+  /** What a region must have to execute changes. It covers `seen` and all dots, unless the page continues behind. */
+  readonly after: Seen;
+  /** Since when regions do not cover `after`. */
+  readonly behindSinceMillis?: number | undefined;
+  /** Why the service refuses to read the entity. */
+  readonly denied?: string | undefined;
+  /** Names the latest request. */
+  readonly round?: string;
+  /** Limits the changes of a request, after the service refused one as a whole. */
+  readonly changesMax?: number | undefined;
+  readonly changes: readonly Change[];
+  readonly refusals: readonly StoredRefusal[];
+  readonly texts: Readonly<Record<string, ConfirmedText>>;
+  /** By text field: how often its `Y.Doc` had to be replaced. */
+  readonly resets: Readonly<Record<string, number>>;
+  /** The time of the last write. The oldest records are deleted. */
+  readonly usedMillis: number;
+}
+
+/** What needs Yjs. Only `@atoll/client/live-text` has it. Documents, updates and state vectors are base64. */
+export interface TextCodec {
+  /** `undefined` if an update is malformed. */
+  merge(updates: readonly string[]): string | undefined;
+  load(
+    updates: readonly string[],
+  ): Pick<ConfirmedText, 'document' | 'stateVector'> & { readonly text: string };
+  /** What the state vector lacks of the document; `undefined` if that is nothing, or if only a region may write it. */
+  relay(document: string, stateVector: string): string | undefined;
+}
+
+/** A change that is not in the store yet. */
+export interface Addition {
+  readonly change: Change;
+  readonly fields?: FieldDescriptions | undefined;
+  /** The entity as a live list showed it. */
+  readonly row?: EntityVersion | undefined;
+  /** For an edit of a live text: its document, and `resets` of the record when that was made. */
+  readonly origin?:
+    { readonly resets: number | undefined; readonly text: { toString(): string } } | undefined;
+}
+
+/** An application that never dismisses refusals must not fill the store. */
+const refusalsMax = 1_000;
+/** In base64 characters. A merged update has to fit into a request. */
+const mergedUpdateLengthMax = 32_768;
+
+export function emptyRecord({ type, id }: EntityRef): EntityRecord {
+  return {
+    type,
+    id,
+    value: undefined,
+    seen: {},
+    conflicts: [],
+    after: {},
+    changes: [],
+    refusals: [],
+    texts: {},
+    resets: {},
+    usedMillis: 0,
+  };
+}
+
+export function isPending({ dot, isInValue }: Change): boolean {
+  return dot === undefined || !isInValue;
+}
+
+/** True if deleting the record loses nothing that the person made. */
+export function isDisposable({ changes, refusals }: EntityRecord): boolean {
+  return refusals.length === 0 && !changes.some(isPending);
+}
+
+/** The field and the Yjs update, if the change is an edit of a live text. */
+export function textUpdateOf({ operations }: Edit): { field: string; update: string } | undefined {
+  const [{ field, op, update } = {} as FieldOperation, second] = operations;
+  return op === 'update' && typeof update === 'string' && !second ? { field, update } : undefined;
+}
+
+/** The value with the pending changes. Before the first response, they apply to an entity that does not exist. */
+export function shownValue({ value, fields, changes, denied }: EntityRecord): JsonObject | null | undefined {
+  const unseen = changes.filter(({ isInValue }) => !isInValue);
+  if (fields === undefined || denied !== undefined || unseen.length === 0) return value;
+  return unseen.reduce((before, change) => preview(fields, before, change), value ?? null);
+}
+
+/** The values at the places where the operations write multi-value fields. */
+export function replacedValues(
+  fields: FieldDescriptions | undefined,
+  value: Json | undefined,
+  operations: readonly FieldOperation[],
+): readonly Json[] {
+  return operations
+    .map((operation) => targetOf(fields, operation))
+    .filter(({ policy }) => policy === 'multi-value')
+    .map(({ path }) => valueAt(value, path));
+}
+
+/** @param shown the value that the person saw */
+export function createChange(record: EntityRecord, shown: Json | undefined, edit: Edit): Change {
+  const { id, kind, operations } = edit;
+  const sharesField = (other: Edit): boolean =>
+    [kind, other.kind].includes('delete') ||
+    other.operations.some(({ field }) => operations.some((own) => own.field === field));
+  // `observed`: an earlier change hides what has arrived since it was made.
+  const { seen } = record.changes.find((other) => !other.isInValue && sharesField(other)) ?? record;
+  return { id, kind, operations, seen, saw: replacedValues(record.fields, shown, operations), tries: 0 };
+}
+
+/** Starts from the row of a list if that is newer. Without pending changes, the row cannot contain one. */
+export function withRow(record: EntityRecord, { fields, row }: Omit<Addition, 'change'>): EntityRecord {
+  const described = record.fields || !fields ? record : { ...record, fields };
+  if (row === undefined || record.changes.some(isPending) || !covers(row.seen, record.after))
+    return described;
+  const { value, seen, conflicts } = row;
+  return { ...described, value, seen, conflicts, after: seen, denied: undefined };
+}
+
+export function add(stored: EntityRecord, addition: Addition, codec?: TextCodec): EntityRecord {
+  const record = withRow(stored, addition);
+  const { change, origin } = addition;
+  const field = textUpdateOf(change)?.field ?? '';
+  // `reset`: the edit may refer to characters that were taken back.
+  if (origin?.resets !== undefined && origin.resets !== (record.resets[field] ?? 0)) {
+    const { id, kind, operations } = change;
+    const reason = 'The text was reset before this edit was saved.';
+    const refusal = { id, kind, operations, reason, code: 'precondition_failed', isUndecided: false };
+    return withRefusal(record, { ...refusal, text: origin.text.toString() });
+  }
+  return { ...record, changes: enqueue(record, change, origin && codec) };
+}
+
+export function withRefusal(record: EntityRecord, refusal: StoredRefusal): EntityRecord {
+  return { ...record, refusals: [...record.refusals, refusal].slice(-refusalsMax) };
+}
+
+/** Appends a change. An earlier one that writes the same places is merged into it, if only other such writes wait between them. */
+function enqueue({ changes, fields }: EntityRecord, change: Change, codec?: TextCodec): readonly Change[] {
+  const places = placesOf(fields, change);
+  for (let at = changes.length - 1; places && at >= 0; at -= 1) {
+    const earlier = changes[at] as Change;
+    const others = earlier.key === undefined && placesOf(fields, earlier);
+    if (!others) break;
+    if (!others.some((place) => places.includes(place))) continue;
+    const operations = others.join() === places.join() && mergedOperations(earlier, change, codec);
+    if (!operations) break;
+    return [...changes.toSpliced(at, 1), { ...earlier, operations }];
+  }
+  return [...changes, change];
+}
+
+const mergeable = [
+  'last-writer-wins set',
+  'multi-value set',
+  'max-register raise',
+  'min-register lower',
+  'text update',
+];
+
+/** The paths that a change writes; `undefined` unless all its operations can be merged. */
+function placesOf(fields: FieldDescriptions | undefined, edit: Edit): readonly string[] | undefined {
+  const targets = edit.operations.map((operation) => targetOf(fields, operation));
+  const isMergeable = targets.every(({ policy, operation }) =>
+    mergeable.includes(`${policy} ${operation.op}`),
+  );
+  return isMergeable && targets.length > 0 ? targets.map(({ path }) => JSON.stringify(path)) : undefined;
+}
+
+function mergedOperations(earlier: Edit, later: Edit, codec?: TextCodec): FieldOperation[] | undefined {
+  const merge = (first: JsonObject, second: JsonObject): JsonObject | undefined => {
+    const { op, value, update } = second;
+    if (op === 'set') return second;
+    if (op === 'at') {
+      const then = merge(first.then as JsonObject, second.then as JsonObject);
+      return then && { ...second, then };
+    }
+    if (typeof value === 'number' && typeof first.value === 'number')
+      return { ...second, value: (op === 'raise' ? Math.max : Math.min)(first.value, value) };
+    if (!codec || typeof update !== 'string' || typeof first.update !== 'string') return undefined;
+    if (update.length + first.update.length > mergedUpdateLengthMax) return undefined;
+    const merged = codec.merge([first.update, update]);
+    return merged === undefined ? undefined : { ...second, update: merged };
+  };
+  const merged = later.operations.map((second, at) => merge(earlier.operations[at] as JsonObject, second));
+  return merged.includes(undefined) ? undefined : (merged as FieldOperation[]);
+}

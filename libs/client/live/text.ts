@@ -1,0 +1,177 @@
+/** `@atoll/client/live-text`: a text field as a `Y.Text`. Only this file needs Yjs. */
+import * as Y from 'yjs';
+import type { EntityRef } from '@atoll/api/types.js';
+import { decodeBase64, encodeBase64 } from '@atoll/core/encoding/base64.js';
+import type { EntityOperation } from '@atoll/schema';
+import { AtollError } from '../errors.js';
+import { origins } from './create-live.js';
+import { Observable, type Subscribable } from './observable.js';
+import type { Page } from './page.js';
+import { textUpdateOf, type TextCodec } from './record.js';
+import type { LiveObject, SaveStatus } from './types.js';
+
+export interface TextSnapshot extends SaveStatus {
+  /**
+   * Edits of it are saved. It is another object after edits were taken back: bind the editor again. Plain text only: a region refuses
+   * formats and embedded objects.
+   */
+  readonly text: Y.Text;
+}
+
+export type LiveText = Subscribable<TextSnapshot>;
+
+/** The names of the text fields. */
+type TextField<Operation> = Operation extends { readonly op: 'splice'; readonly field: infer Field }
+  ? Field
+  : never;
+
+/** The name of the text in the document of a field. */
+const root = 'text';
+/** The client ids of regions start here. A region refuses their characters from anybody else. */
+const regionClientMin = 2 ** 32;
+
+const texts = new WeakMap<object, Map<string, LiveText>>();
+
+/**
+ * A text field of a live object; the same object for the same field. It follows the field while it has a subscription.
+ *
+ * @throws AtollError `invalid_request` if `object` is not a live object
+ */
+export function liveText<E>(object: LiveObject<E>, field: TextField<EntityOperation<E>> & string): LiveText {
+  const origin = origins.get(object);
+  if (origin === undefined)
+    throw new AtollError('invalid_request', "expected a live object, such as live.note('7')", {
+      retryable: false,
+    });
+  origin.page.codec = codec;
+  const byField = texts.get(object) ?? new Map<string, LiveText>();
+  const text = byField.get(field) ?? new FollowedText(origin.page, origin.entity, field);
+  texts.set(object, byField.set(field, text));
+  return text;
+}
+
+/** Keeps a `Y.Doc` equal to the confirmed document with the pending updates of all tabs. */
+class FollowedText implements LiveText {
+  private text: Y.Text;
+  /** `stops` of the page and `resets` of the record that the document belongs to. `resets` is unknown before the record is read. */
+  private stops: number;
+  private resets: number | undefined;
+  /** The updates of the record that the document has. */
+  private applied: ReadonlySet<string> = new Set();
+  private readonly snapshots = new Observable(() => this.snapshot());
+
+  constructor(
+    private readonly page: Page,
+    private readonly entity: EntityRef,
+    private readonly field: string,
+  ) {
+    this.stops = page.stops;
+    this.text = this.createText();
+  }
+
+  readonly current = (): TextSnapshot => this.snapshots.current();
+
+  readonly subscribe = (listener: () => void): (() => void) => {
+    const entity = this.page.entity(this.entity);
+    const stop = this.page.subscribe(this.snapshots, listener);
+    const reader = { field: this.field, snapshots: this.snapshots, onRecord: () => this.follow() };
+    entity.textReaders.add(reader);
+    entity.read();
+    return () => {
+      entity.textReaders.delete(reader);
+      stop();
+    };
+  };
+
+  private snapshot(): TextSnapshot {
+    const { state, pending, refusals, record } = this.page.entity(this.entity);
+    const isLoading = record.texts[this.field] === undefined && (state === 'syncing' || state === 'fresh');
+    return { text: this.text, state: isLoading ? 'loading' : state, pending, refusals };
+  }
+
+  private follow(): void {
+    const { page, field } = this;
+    const { record } = page.entity(this.entity);
+    const resets = record.resets[field] ?? 0;
+    // `reset`
+    if (this.stops !== page.stops || (this.resets ?? resets) !== resets) {
+      this.text = this.createText();
+      this.applied = new Set();
+    }
+    [this.stops, this.resets] = [page.stops, resets];
+    const confirmed = record.texts[field];
+    // After a replacement by the rule `hash`, kept updates can have what the region has lost.
+    const edits = record.changes
+      .filter(({ dot }) => !dot || (confirmed?.seen[dot.actor] ?? 0) < dot.seq)
+      .flatMap((change) => textUpdateOf(change) ?? [])
+      .filter((edit) => edit.field === field);
+    const updates = new Set([
+      ...(confirmed ? [confirmed.document] : []),
+      ...edits.map(({ update }) => update),
+    ]);
+    const fresh = [...updates].filter((update) => !this.applied.has(update));
+    this.applied = updates;
+    for (const update of fresh) apply(this.text.doc as Y.Doc, update, this);
+  }
+
+  private createText(): Y.Text {
+    const doc = new Y.Doc();
+    doc.clientID = Math.floor(this.page.environment.random() * regionClientMin);
+    const text = doc.getText(root);
+    doc.on('update', (update: Uint8Array, origin: unknown) => {
+      if (origin === this) return;
+      const operations = [{ field: this.field, op: 'update', update: encodeBase64(update) }];
+      this.page.resume();
+      // An editor that still has a replaced document gets refusals.
+      const resets = text === this.text && this.stops === this.page.stops ? this.resets : -1;
+      this.page.entity(this.entity).change({ kind: 'update', operations }, { resets, text });
+    });
+    return text;
+  }
+}
+
+function bytesOf(base64: string): Uint8Array {
+  return decodeBase64(base64) ?? new Uint8Array();
+}
+
+/** Skips a malformed update, which only `change` can have added. The region refuses it. */
+function apply(doc: Y.Doc, update: string, origin?: unknown): void {
+  const bytes = bytesOf(update);
+  if (isWellFormed(bytes)) Y.applyUpdate(doc, bytes, origin);
+}
+
+function isWellFormed(update: Uint8Array): boolean {
+  try {
+    Y.decodeUpdate(update);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function documentOf(updates: readonly string[]): Y.Doc {
+  const doc = new Y.Doc();
+  for (const update of updates) apply(doc, update);
+  return doc;
+}
+
+const codec: TextCodec = {
+  merge(updates) {
+    const all = updates.map(bytesOf);
+    return all.every(isWellFormed) ? encodeBase64(Y.mergeUpdates(all)) : undefined;
+  },
+  load(updates) {
+    const doc = documentOf(updates);
+    return {
+      document: encodeBase64(Y.encodeStateAsUpdate(doc)),
+      stateVector: encodeBase64(Y.encodeStateVector(doc)),
+      text: doc.getText(root).toString(),
+    };
+  },
+  relay(document, stateVector) {
+    const update = Y.encodeStateAsUpdate(documentOf([document]), bytesOf(stateVector));
+    const clients = [...Y.parseUpdateMeta(update).from.keys()];
+    const mayRelay = clients.length > 0 && clients.every((client) => client < regionClientMin);
+    return mayRelay ? encodeBase64(update) : undefined;
+  },
+};

@@ -1,0 +1,117 @@
+import type { EntityRef } from '@atoll/api/types.js';
+import type { Atoll, EntityOperation, EntityValue, IndexName } from '@atoll/schema';
+import type { QueryArguments } from '../session/queries.js';
+import type { Subscribable } from './observable.js';
+import type { StoredRefusal } from './record.js';
+
+/**
+ * The first that applies:
+ * - `denied`: the person is not signed in, or a rule refuses to read.
+ * - `offline`: the service is out of reach, or the tab is hidden.
+ * - `loading`: no value has arrived yet.
+ * - `syncing`: changes are pending, or the value may be old.
+ * - `fresh`.
+ */
+export type LiveState = 'denied' | 'offline' | 'loading' | 'syncing' | 'fresh';
+
+/** A change that was taken back. It stays until it is dismissed, also after a reload. */
+export interface Refusal extends StoredRefusal {
+  readonly entity: EntityRef;
+  /** Removes it in all tabs. */
+  readonly dismiss: () => void;
+}
+
+export interface SaveStatus {
+  readonly state: LiveState;
+  /** The number of changes that are not saved yet. */
+  readonly pending: number;
+  readonly refusals: readonly Refusal[];
+}
+
+export interface ObjectSnapshot<Value> extends SaveStatus {
+  /** With the pending changes. `null` if the entity does not exist; `undefined` if that is not known. */
+  readonly value: Value | null | undefined;
+  /** Ids of open conflicts that a person must resolve. */
+  readonly conflicts: readonly string[];
+  /** Why the rule `read` refuses. */
+  readonly reason: string | undefined;
+}
+
+export interface Saved {
+  /** Send it as `Atoll-Session`: the request then sees the changes. `undefined` if the entity was never read. */
+  readonly session: string | undefined;
+  /** Those of the entity that are not dismissed. */
+  readonly refusals: readonly Refusal[];
+}
+
+/** One entity. `E` is the declaration of its type. */
+export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E>>> {
+  /**
+   * Shows the operations at once, and saves all or none of them. Creates the entity if it does not exist.
+   *
+   * @throws AtollError `overloaded` if 1 000 changes of the entity are pending; `invalid_request` if the operations are not JSON
+   */
+  readonly change: (operations: EntityOperation<E> | readonly EntityOperation<E>[]) => void;
+  /** @throws AtollError `overloaded`, as `change` does */
+  readonly delete: () => void;
+  /**
+   * Resolves when all changes that are pending now are saved or refused. It waits while the page is offline.
+   *
+   * @throws AtollError `unavailable` if `clear` or `close` is called first
+   */
+  readonly saved: () => Promise<Saved>;
+}
+
+export interface Row<Value> extends Pick<ObjectSnapshot<Value>, 'pending' | 'conflicts'> {
+  readonly id: string;
+  /** With the pending changes. */
+  readonly value: Value;
+}
+
+export interface RowsSnapshot<Value> {
+  /** The service decides which entities are in the list, and their order. Those with a pending delete are left out. */
+  readonly rows: readonly Row<Value>[];
+  readonly hasMore: boolean;
+  readonly state: LiveState;
+  /** Why the service refuses the query. */
+  readonly reason: string | undefined;
+}
+
+/** The result of a query. It is not stored, so it is empty after a reload without a network. */
+export interface LiveRows<Value> extends Subscribable<RowsSnapshot<Value>> {
+  /** Raises the limit by the first limit, to at most 1 000. */
+  readonly loadMore: () => void;
+}
+
+export interface LiveType<E> {
+  /** The same object for the same id. */
+  (id: string): LiveObject<E>;
+  /** The same object for the same query. @throws AtollError `invalid_request` if the query is not JSON */
+  list<I extends IndexName<E>>(index: I, ...query: QueryArguments<E, I>): LiveRows<EntityValue<E>>;
+}
+
+export interface PageSnapshot extends SaveStatus {
+  /** False if pending changes end with the tab: the browser has no IndexedDB or Web Locks, or its storage fails. */
+  readonly isDurable: boolean;
+}
+
+type EntitiesOf<D> = D extends Atoll<infer E> ? E : Atoll['entities'];
+
+export interface LiveMembers<D> extends Subscribable<PageSnapshot> {
+  /** For a type whose name is known only at run time, or is that of one of these members. */
+  readonly entities: <T extends keyof EntitiesOf<D> & string>(type: T) => LiveType<EntitiesOf<D>[T]>;
+  /** As `saved` of a live object, for all entities. */
+  readonly saved: () => Promise<void>;
+  /**
+   * For signing out: deletes the person's values, pending changes and refusals in all tabs. They are `denied` and send nothing,
+   * until their next `subscribe`, `change` or `saved`.
+   */
+  readonly clear: () => Promise<void>;
+  /** Ends all requests of this tab. Pending changes stay in the browser. Later calls throw `invalid_request`. */
+  readonly close: () => void;
+}
+
+/** Has one function per entity type of the declaration `D`. */
+export type Live<D = unknown> = LiveMembers<D> & {
+  readonly [T in Exclude<keyof EntitiesOf<D>, keyof LiveMembers<D>>]: LiveType<EntitiesOf<D>[T]>;
+};
