@@ -4,6 +4,8 @@ import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
+import { gzipSync } from 'node:zlib';
+import { rolldown } from 'rolldown';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
@@ -71,15 +73,48 @@ describe('the bundle of a region', () => {
   });
 });
 
+describe('the bundle of a page', () => {
+  /** Bundles everything that the package exports under this name, as the build of an application does. */
+  async function bundleOf(name: string) {
+    const bundler = await rolldown({
+      input: name,
+      cwd: repositoryRoot,
+      platform: 'browser',
+      logLevel: 'silent',
+    });
+    const { output } = await bundler.generate({ minify: true });
+    await bundler.close();
+    const [{ code, moduleIds, imports, dynamicImports }] = output;
+    const packages = moduleIds.flatMap((id) => /node_modules\/([^/]+)/.exec(id)?.[1] ?? []);
+    return { code, packages: [...new Set(packages)].sort(), unbundled: [...imports, ...dynamicImports] };
+  }
+
+  it('has at most 12 KB of compressed code for live objects, without Yjs and without modules of Node', async () => {
+    const { code, packages, unbundled } = await bundleOf('@atoll/client/live');
+    expect({ packages, unbundled }).toEqual({ packages: [], unbundled: [] });
+    expect(code).toContain('indexedDB');
+    expect(code).not.toMatch(/\b(Buffer|process|require)\b/);
+    expect(gzipSync(code).length).toBeLessThanOrEqual(12_000);
+  });
+
+  it('adds only Yjs for live texts', async () => {
+    const { packages, unbundled } = await bundleOf('@atoll/client/live-text');
+    expect({ packages, unbundled }).toEqual({ packages: ['lib0', 'yjs'], unbundled: [] });
+  });
+});
+
 describe('the CommonJS bundles of the client', () => {
-  it.each(['@atoll/client', '@atoll/client/admin', '@atoll/client/internal'])(
-    'export from %s what its ES module exports',
-    async (name) => {
-      const script = `console.log(Object.keys(require('${name}')).sort().join())`;
-      // Like Jest, this process cannot require an ES module.
-      const args = ['--no-experimental-require-module', '--eval', script];
-      const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: repositoryRoot });
-      expect(stdout.trim().split(',')).toEqual(Object.keys(await import(name)).sort());
-    },
-  );
+  it.each([
+    '@atoll/client',
+    '@atoll/client/admin',
+    '@atoll/client/live',
+    '@atoll/client/live-text',
+    '@atoll/client/internal',
+  ])('export from %s what its ES module exports', async (name) => {
+    const script = `console.log(Object.keys(require('${name}')).sort().join())`;
+    // Like Jest, this process cannot require an ES module.
+    const args = ['--no-experimental-require-module', '--eval', script];
+    const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: repositoryRoot });
+    expect(stdout.trim().split(',')).toEqual(Object.keys(await import(name)).sort());
+  });
 });

@@ -72,6 +72,19 @@ export const add: EntityOperation<Cart> = { field: 'lines', op: 'at', key: 'tea'
 export const wrong: EntityOperation<Cart> = { field: 'coupon', op: 'set', value: 3 };
 `;
 
+const typedPage = `
+import { connectLive } from '@atoll/client/live';
+import { liveText } from '@atoll/client/live-text';
+import type declaration from './atoll.config.js';
+
+const cart = connectLive<typeof declaration>({ url: '/live', person: 'ann' }).cart('42');
+export const tea: number | undefined = cart.current().value?.lines.tea;
+// @ts-expect-error a coupon is text
+cart.change({ field: 'coupon', op: 'set', value: 3 });
+// @ts-expect-error a coupon is a register
+liveText(cart, 'coupon');
+`;
+
 const compilerOptions = {
   target: 'es2023',
   module: 'nodenext',
@@ -154,6 +167,7 @@ describe.concurrent(
   () => {
     it('compile a declaration and what is typed by it', async () => {
       await writeFile(join(service, 'client.ts'), typedClient);
+      await writeFile(join(service, 'page.ts'), typedPage);
       await writeFile(join(service, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
       await run(programOf(service, 'tsc'), ['-p', '.'], service);
     });

@@ -64,9 +64,9 @@ function createObject(page: Page, entity: EntityRef): object {
     change: (operations: unknown) => change('update', checkedOperations(operations)),
     delete: () => change('delete', []),
     async saved() {
- page.resume();
- return page.entity(entity).saved();
-},
+      page.resume();
+      return page.entity(entity).saved();
+    },
   };
   origins.set(object, { page, entity });
   return object;

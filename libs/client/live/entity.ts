@@ -68,7 +68,7 @@ export function keyOf({ type, id }: EntityRef): string {
 
 /** One entity in one tab: its copy of the record, and the requests for it. */
 export class Entity implements Watcher {
-  readonly snapshots = new Observable(() => this.snapshot());
+  readonly snapshots = new Observable(() => this.#snapshot());
   readonly textReaders = new Set<TextReader>();
   /** The stored record, with the additions. */
   record: EntityRecord;
@@ -79,32 +79,34 @@ export class Entity implements Watcher {
   refusals: readonly Refusal[] = [];
   isSending = false;
 
+  readonly #tab: Tab;
   private additions: readonly Addition[] = [];
-  private transactions: Promise<unknown> = Promise.resolve();
-  private transactionCount = 0;
-  private isReadQueued = false;
-  private waiters: (() => boolean)[] = [];
+  #transactions: Promise<unknown> = Promise.resolve();
+  #transactionCount = 0;
+  #isReadQueued = false;
+  #waiters: (() => boolean)[] = [];
   /** The version that the stream has reported. */
-  private heard: Seen | undefined;
+  #heard: Seen | undefined;
   /** Heartbeats since which `heard` lacks a part of the page's version. */
-  private laggingHeartbeats = 0;
+  #laggingHeartbeats = 0;
   /** Counts the reasons to ask that the record does not show. A response answers those before its request. */
-  private questions = 0;
-  private answers = 0;
+  #questions = 0;
+  #answers = 0;
   /** Between requests, and after a failure. */
-  private readonly rest: Pause;
-  private failures = 0;
+  readonly #rest: Pause;
+  #failures = 0;
   /** After a response that did not help. A notice or a new change ends it. */
-  private readonly stall: Pause;
-  private stalls = 0;
+  readonly #stall: Pause;
+  #stalls = 0;
 
   constructor(
-    private readonly tab: Tab,
+    tab: Tab,
     readonly watched: EntityRef,
   ) {
+    this.#tab = tab;
     this.record = emptyRecord(watched);
-    this.rest = new Pause(tab.environment, () => tab.update());
-    this.stall = new Pause(tab.environment, () => tab.update());
+    this.#rest = new Pause(tab.environment, () => tab.update());
+    this.#stall = new Pause(tab.environment, () => tab.update());
   }
 
   get isObserved(): boolean {
@@ -113,25 +115,29 @@ export class Entity implements Watcher {
 
   /** True if the tab can forget this object. */
   get isIdle(): boolean {
-    const isBusy = this.isSending || this.transactionCount > 0 || this.waiters.length > 0;
+    const isBusy = this.isSending || this.#transactionCount > 0 || this.#waiters.length > 0;
     return !isBusy && !this.isObserved && this.pending === 0 && this.refusals.length === 0;
   }
 
   get isDue(): boolean {
-    return !this.isSending && !this.rest.isRunning && !this.stall.isRunning && this.needsRequest(this.record);
+    return (
+      !this.isSending && !this.#rest.isRunning && !this.#stall.isRunning && this.#needsRequest(this.record)
+    );
   }
 
   get state(): LiveState {
-    const { tab, record } = this;
+    const tab = this.#tab;
+    const { record } = this;
     if (record.denied !== undefined) return 'denied';
     if (tab.problem) return tab.problem;
     if (record.value === undefined) return 'loading';
-    return this.heard && tab.stream.isFresh && !this.needsRequest(record) ? 'fresh' : 'syncing';
+    return this.#heard && tab.stream.isFresh && !this.#needsRequest(record) ? 'fresh' : 'syncing';
   }
 
   /** @throws AtollError `overloaded` */
   change(edit: Omit<Edit, 'id'>, origin?: Addition['origin']): void {
-    const { tab, watched } = this;
+    const tab = this.#tab;
+    const { watched } = this;
     // An editor has made its edit already. Such edits are merged, which limits their number.
     if (this.pending >= pendingMax && !origin) {
       const message = `${keyOf(watched)} has ${pendingMax} changes that are not saved; wait for saved()`;
@@ -145,15 +151,15 @@ export class Entity implements Watcher {
     this.additions = [...this.additions, addition];
     const record = add(this.record, addition, tab.codec);
     const hasPreview = record.fields !== undefined && record.denied === undefined;
-    this.show(record, hasPreview ? preview(record.fields, shown ?? null, change) : shown);
-    this.endStall();
+    this.#show(record, hasPreview ? preview(record.fields, shown ?? null, change) : shown);
+    this.#endStall();
     this.read();
     tab.update();
   }
 
   async saved(): Promise<Saved> {
-    const { stops } = this.tab;
-    await this.transact();
+    const { stops } = this.#tab;
+    await this.#transact();
     const ids = new Set(this.record.changes.filter(isPending).map(({ id }) => id));
     await new Promise<void>((resolve) => {
       const isDone = (): boolean => {
@@ -161,105 +167,106 @@ export class Entity implements Watcher {
         resolve();
         return true;
       };
-      if (!isDone()) this.waiters.push(isDone);
+      if (!isDone()) this.#waiters.push(isDone);
     });
-    if (stops !== this.tab.stops)
+    if (stops !== this.#tab.stops)
       throw new AtollError('unavailable', 'clear() or close() was called first', { retryable: false });
     return { session: this.record.session, refusals: this.refusals };
   }
 
   /** Stores the additions, and reads the record again. */
   read(): void {
-    if (this.isReadQueued) return;
-    this.isReadQueued = true;
-    this.transactions = this.transactions.then(() => (this.isReadQueued = false));
-    this.transact().catch(() => undefined);
+    if (this.#isReadQueued) return;
+    this.#isReadQueued = true;
+    this.#transactions = this.#transactions.then(() => (this.#isReadQueued = false));
+    this.#transact().catch(() => undefined);
   }
 
   /** Resolves after the transactions that have been requested. */
   settled(): Promise<unknown> {
-    return this.transactions;
+    return this.#transactions;
   }
 
   onOtherTab(): void {
-    if (!this.tab.environment.isVisible()) this.stall.start(hiddenDelayMillis);
+    if (!this.#tab.environment.isVisible()) this.#stall.start(hiddenDelayMillis);
     this.read();
   }
 
   /** Makes the page ask, although the record gives no reason. */
   ask(): void {
-    this.questions += 1;
+    this.#questions += 1;
   }
 
   /** `feed`: the stream only says when to ask. */
   receive(event: WatchEvent, isFirst: boolean): void {
     const seen = 'seen' in event ? event.seen : undefined;
     // The version of an earlier stream may have been lost with a database.
-    this.heard = seen && union(isFirst ? {} : (this.heard ?? {}), seen);
-    this.laggingHeartbeats = 0;
+    this.#heard = seen && union(isFirst ? {} : (this.#heard ?? {}), seen);
+    this.#laggingHeartbeats = 0;
     if (seen === undefined && this.record.denied === undefined) this.ask();
-    else if (isFirst) this.askIfRecordIsAhead();
-    this.endStall();
+    else if (isFirst) this.#askIfRecordIsAhead();
+    this.#endStall();
   }
 
   leave(): void {
-    this.heard = undefined;
+    this.#heard = undefined;
   }
 
   /** A notice can come after the response for its change. If none comes, the region that stored the change may have failed. */
   onHeartbeat(): void {
-    const isLagging = this.heard !== undefined && !covers(this.heard, this.record.seen);
-    this.laggingHeartbeats = isLagging ? this.laggingHeartbeats + 1 : 0;
-    if ([2, 4, 8, 16].includes(this.laggingHeartbeats)) this.ask();
+    const isLagging = this.#heard !== undefined && !covers(this.#heard, this.record.seen);
+    this.#laggingHeartbeats = isLagging ? this.#laggingHeartbeats + 1 : 0;
+    if ([2, 4, 8, 16].includes(this.#laggingHeartbeats)) this.ask();
   }
 
   /** Ends the backoff, because the cause of the failures may be gone. */
   wake(): void {
-    if (this.failures > 0) this.rest.stop();
-    this.endStall();
+    if (this.#failures > 0) this.#rest.stop();
+    this.#endStall();
   }
 
   /** After `clear` or `close`. */
   forget(): void {
     this.additions = [];
-    this.isReadQueued = false;
-    this.rest.stop();
-    this.stall.stop();
-    this.take(emptyRecord(this.watched));
+    this.#isReadQueued = false;
+    this.#rest.stop();
+    this.#stall.stop();
+    this.#take(emptyRecord(this.watched));
   }
 
   /** Sends one request, if one is still needed when the tab has the lock. */
   async send(): Promise<void> {
-    const { environment, stops } = this.tab;
+    const { environment, stops } = this.#tab;
     this.isSending = true;
     let release: (() => void) | undefined;
     try {
       // `round`
       release = await environment.lock(keyOf(this.watched), lockMillisMax);
-      await this.exchange(stops);
-      this.failures = 0;
+      await this.#exchange(stops);
+      this.#failures = 0;
     } catch {
       // The stream tells the person about the network, and `transact` has reported errors of the store.
-      if (stops === this.tab.stops) this.rest.backOff((this.failures += 1));
+      if (stops === this.#tab.stops) this.#rest.backOff((this.#failures += 1));
     } finally {
       release?.();
       this.isSending = false;
-      this.tab.update();
+      this.#tab.update();
     }
   }
 
   /** @throws if the request has to be repeated after a backoff */
-  private async exchange(stops: number): Promise<void> {
-    const { tab, questions } = this;
+  async #exchange(stops: number): Promise<void> {
+    const tab = this.#tab;
+    const questions = this.#questions;
     const { environment, stream } = tab;
     let round: Round | undefined;
-    await this.transact((record) => {
+    await this.#transact((record) => {
       const newKey = stream.keys();
-      if (!newKey || stops !== tab.stops || !this.needsRequest(record)) return record;
+      if (!newKey || stops !== tab.stops || !this.#needsRequest(record)) return record;
       const begun = begin(record, {
         name: randomHex(environment, 16),
         newKey,
-        textFields: this.textFields(record),
+        textFields: this.#textFields(record),
       });
       round = begun.round;
       return begun.record;
@@ -268,7 +275,7 @@ export class Entity implements Watcher {
     const sent = round;
 
     const timeout = new AbortController();
-    const millis = Math.min(requestMillisMax, requestMillisMin * 2 ** this.failures);
+    const millis = Math.min(requestMillisMax, requestMillisMin * 2 ** this.#failures);
     const cancel = environment.after(millis, () => timeout.abort());
     const response = await environment
       .sync({ person: tab.person, ...sent.request }, timeout.signal)
@@ -277,10 +284,11 @@ export class Entity implements Watcher {
 
     const { refusals, changesMax } = this.record;
     let counts = false;
-    await this.transact((record) => {
+    await this.#transact((record) => {
       counts = record.round === sent.name;
       const next = finish(record, sent, response, { nowMillis: environment.wallMillis(), codec: tab.codec });
-      if (counts && !('status' in response) && next.behindSinceMillis === undefined) this.answers = questions;
+      if (counts && !('status' in response) && next.behindSinceMillis === undefined)
+        this.#answers = questions;
       return next;
     });
     const outcomes = 'outcomes' in response ? response.outcomes : [];
@@ -293,22 +301,24 @@ export class Entity implements Watcher {
     if (!counts || (hasFailed && !hasProgress)) throw new Error('the request has to be repeated');
 
     const isBehind = this.record.behindSinceMillis !== undefined;
-    this.rest.start(isBehind ? behindIntervalMillis : requestIntervalMillis);
-    if (hasProgress || isBehind || !this.needsRequest(this.record)) this.stalls = 0;
-    else this.stall.backOff((this.stalls += 1));
+    this.#rest.start(isBehind ? behindIntervalMillis : requestIntervalMillis);
+    if (hasProgress || isBehind || !this.#needsRequest(this.record)) this.#stalls = 0;
+    else this.#stall.backOff((this.#stalls += 1));
   }
 
   /** The stream may come from a region that lacks the page's changes, or a right may have been given back. */
-  private askIfRecordIsAhead(): void {
-    const { heard, record } = this;
+  #askIfRecordIsAhead(): void {
+    const heard = this.#heard;
+    const { record } = this;
     if (heard && (record.denied !== undefined || !covers(heard, record.seen))) this.ask();
   }
 
-  private needsRequest(record: EntityRecord): boolean {
-    const { heard, tab } = this;
+  #needsRequest(record: EntityRecord): boolean {
+    const heard = this.#heard;
+    const tab = this.#tab;
     if (record.changes.some(isPending)) return true;
     if (!tab.environment.isVisible()) return false;
-    if (this.questions > this.answers) return true;
+    if (this.#questions > this.#answers) return true;
     if (record.denied !== undefined) return false;
     if (!this.isObserved) return false;
     if (record.behindSinceMillis !== undefined) return true;
@@ -320,19 +330,20 @@ export class Entity implements Watcher {
     });
   }
 
-  private textFields({ changes }: EntityRecord): readonly string[] {
+  #textFields({ changes }: EntityRecord): readonly string[] {
     const edited = changes.filter(isPending).flatMap((change) => textUpdateOf(change) ?? []);
-    return this.tab.codec ? [...new Set([...this.textReaders, ...edited].map(({ field }) => field))] : [];
+    return this.#tab.codec ? [...new Set([...this.textReaders, ...edited].map(({ field }) => field))] : [];
   }
 
-  private endStall(): void {
-    this.stall.stop();
-    this.stalls = 0;
+  #endStall(): void {
+    this.#stall.stop();
+    this.#stalls = 0;
   }
 
   /** One transaction: stores the additions, applies `change`, and shows the result. Those of an entity run one after the other. */
-  private transact(change = (record: EntityRecord) => record, mustFlush = false): Promise<void> {
-    const { tab, watched } = this;
+  #transact(change = (record: EntityRecord) => record, mustFlush = false): Promise<void> {
+    const tab = this.#tab;
+    const { watched } = this;
     const { environment, stops } = tab;
     const key = keyOf(watched);
     const run = async (): Promise<void> => {
@@ -343,7 +354,7 @@ export class Entity implements Watcher {
         if (stops !== tab.stops) return stored;
         added = this.additions.length;
         const before = stored ?? emptyRecord(watched);
-        const after = change(this.withAdditions(before));
+        const after = change(this.#withAdditions(before));
         hasWritten = after !== before;
         return (result = hasWritten ? { ...after, usedMillis: environment.wallMillis() } : stored);
       };
@@ -351,64 +362,64 @@ export class Entity implements Watcher {
       if (stops !== tab.stops) return;
       this.additions = this.additions.slice(added);
       if (hasWritten) environment.broadcast({ changed: key });
-      this.take(this.withAdditions(result ?? emptyRecord(watched)));
-      if (!this.isRead) this.askIfRecordIsAhead();
+      this.#take(this.#withAdditions(result ?? emptyRecord(watched)));
+      if (!this.isRead) this.#askIfRecordIsAhead();
       this.isRead = true;
       tab.onStored(key, result);
     };
-    this.transactionCount += 1;
-    const done = this.transactions.then(run);
-    this.transactions = done
+    this.#transactionCount += 1;
+    const done = this.#transactions.then(run);
+    this.#transactions = done
       .catch((error: unknown) => tab.onStoreFailed(error))
       .then(() => {
-        this.transactionCount -= 1;
+        this.#transactionCount -= 1;
       });
     return done.finally(() => tab.update());
   }
 
-  private withAdditions(record: EntityRecord): EntityRecord {
-    return this.additions.reduce((before, addition) => add(before, addition, this.tab.codec), record);
+  #withAdditions(record: EntityRecord): EntityRecord {
+    return this.additions.reduce((before, addition) => add(before, addition, this.#tab.codec), record);
   }
 
-  private take(record: EntityRecord): void {
+  #take(record: EntityRecord): void {
     const { seen, resets } = this.record;
     // A screen that goes back says `syncing`, also in a tab that has missed the wait.
     const goesBack =
       !covers(record.seen, seen) || (this.record.value !== undefined && !covers(resets, record.resets));
     if (goesBack && record.value !== undefined && this.isObserved) this.ask();
-    this.show(record, shownValue(record));
+    this.#show(record, shownValue(record));
     for (const { onRecord } of this.textReaders) {
       try {
         onRecord();
       } catch (error) {
         // Of an editor that observes the text.
-        this.tab.environment.report(error);
+        this.#tab.environment.report(error);
       }
     }
-    this.waiters = this.waiters.filter((isDone) => !isDone());
+    this.#waiters = this.#waiters.filter((isDone) => !isDone());
   }
 
-  private show(record: EntityRecord, value: JsonObject | null | undefined): void {
+  #show(record: EntityRecord, value: JsonObject | null | undefined): void {
     if (!isEqual(this.record.refusals, record.refusals))
       this.refusals = record.refusals.map((refusal) => ({
         ...refusal,
         entity: this.watched,
-        dismiss: () => this.dismiss(refusal.id),
+        dismiss: () => this.#dismiss(refusal.id),
       }));
     this.record = record;
     this.value = share(this.value, value);
     this.pending = record.changes.filter(isPending).length;
   }
 
-  private dismiss(id: string): void {
+  #dismiss(id: string): void {
     const without = (record: EntityRecord): EntityRecord =>
       record.refusals.some((one) => one.id === id)
         ? { ...record, refusals: record.refusals.filter((one) => one.id !== id) }
         : record;
-    this.transact(without).catch(() => undefined);
+    this.#transact(without).catch(() => undefined);
   }
 
-  private snapshot(): ObjectSnapshot<JsonObject> {
+  #snapshot(): ObjectSnapshot<JsonObject> {
     const { value, state, pending, refusals, record } = this;
     return { value, state, pending, refusals, conflicts: record.conflicts, reason: record.denied };
   }

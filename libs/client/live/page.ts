@@ -18,22 +18,22 @@ const requestsMax = 16;
 
 /** The live objects and lists of one person in one tab. It decides when the stream is open, and which requests start. */
 export class Page implements Tab {
-  readonly snapshots = new Observable(() => this.snapshot());
+  readonly snapshots = new Observable(() => this.#snapshot());
   readonly stream: Stream;
   codec: TextCodec | undefined;
   stops = 0;
   /** A cleared page runs again with its next subscription or change. */
-  private phase: 'starting' | 'running' | 'cleared' | 'closed' = 'starting';
-  private readonly started: Promise<void>;
-  private readonly stopListening: () => void;
+  #phase: 'starting' | 'running' | 'cleared' | 'closed' = 'starting';
+  readonly #started: Promise<void>;
+  readonly #stopListening: () => void;
   /** By key; the one that has sent a request last is the last. */
-  private readonly entities = new Map<string, Entity>();
-  private readonly lists = new Map<string, List>();
-  private readonly descriptions = new Map<string, FieldDescriptions>();
+  readonly #entities = new Map<string, Entity>();
+  readonly #lists = new Map<string, List>();
+  readonly #descriptions = new Map<string, FieldDescriptions>();
   /** For each stored record, when it was written; `Infinity` if it must not be deleted. */
-  private readonly usedMillis = new Map<string, number>();
-  private hasStoreFailed = false;
-  private isScheduled = false;
+  readonly #usedMillis = new Map<string, number>();
+  #hasStoreFailed = false;
+  #isScheduled = false;
 
   constructor(
     readonly environment: Environment,
@@ -42,77 +42,77 @@ export class Page implements Tab {
     this.stream = new Stream({
       environment,
       person,
-      onHeartbeat: () => this.entities.forEach((entity) => entity.onHeartbeat()),
+      onHeartbeat: () => this.#entities.forEach((entity) => entity.onHeartbeat()),
       onChange: () => this.update(),
     });
-    this.stopListening = environment.listen(
-      (message) => this.onMessage(message),
-      () => this.onWake(),
+    this.#stopListening = environment.listen(
+      (message) => this.#onMessage(message),
+      () => this.#onWake(),
     );
-    this.started = this.start();
+    this.#started = this.#start();
   }
 
   get problem(): 'denied' | 'offline' | undefined {
-    if (this.phase === 'cleared' || this.stream.problem === 'denied') return 'denied';
-    return this.phase === 'closed' || !this.environment.isVisible() ? 'offline' : this.stream.problem;
+    if (this.#phase === 'cleared' || this.stream.problem === 'denied') return 'denied';
+    return this.#phase === 'closed' || !this.environment.isVisible() ? 'offline' : this.stream.problem;
   }
 
   entity({ type, id }: EntityRef): Entity {
     const create = (): Entity => new Entity(this, { type, id });
-    return cached(this.entities, keyOf({ type, id }), entitiesMax, create);
+    return cached(this.#entities, keyOf({ type, id }), entitiesMax, create);
   }
 
   list(query: ListQuery): List {
-    const create = (): List => new List(this, query, (entity) => this.entities.get(keyOf(entity)));
-    return cached(this.lists, JSON.stringify(query), listsMax, create);
+    const create = (): List => new List(this, query, (entity) => this.#entities.get(keyOf(entity)));
+    return cached(this.#lists, JSON.stringify(query), listsMax, create);
   }
 
   /** Before each subscription, change and `saved`. @throws AtollError `invalid_request` after `close` */
   resume(): void {
-    if (this.phase === 'closed')
+    if (this.#phase === 'closed')
       throw new AtollError('invalid_request', 'close() was called; call connectLive() again', {
         retryable: false,
       });
-    if (this.phase === 'cleared') this.phase = 'running';
+    if (this.#phase === 'cleared') this.#phase = 'running';
   }
 
   subscribe(snapshots: Observable<unknown>, listener: () => void): () => void {
     this.resume();
     const stop = snapshots.listen(listener);
-    this.schedule();
+    this.#schedule();
     return () => {
       stop();
-      this.schedule();
+      this.#schedule();
     };
   }
 
   async saved(): Promise<void> {
- this.resume();
-    await this.started;
-    const unsaved = [...this.entities.values()].filter((entity) => !entity.isIdle);
+    this.resume();
+    await this.#started;
+    const unsaved = [...this.#entities.values()].filter((entity) => !entity.isIdle);
     await Promise.all(unsaved.map((entity) => entity.saved()));
   }
 
   async clear(): Promise<void> {
- this.resume();
- this.stop();
- await this.environment.store.clear();
-    if (this.phase !== 'closed') this.environment.broadcast({ isCleared: true });
+    this.resume();
+    this.#stop();
+    await this.environment.store.clear();
+    if (this.#phase !== 'closed') this.environment.broadcast({ isCleared: true });
   }
 
   close(): void {
-    this.phase = 'closed';
+    this.#phase = 'closed';
     this.stream.restart();
     // The last changes are still on their way to the store.
-    void this.settled().then(() => {
-      this.stop();
-      this.stopListening();
+    void this.#settled().then(() => {
+      this.#stop();
+      this.#stopListening();
     });
   }
 
   lookUp({ type, id }: EntityRef): Pick<Addition, 'fields' | 'row'> {
-    let fields = this.descriptions.get(type);
-    for (const { watched, result, isObserved } of this.lists.values()) {
+    let fields = this.#descriptions.get(type);
+    for (const { watched, result, isObserved } of this.#lists.values()) {
       if (watched.type !== type || result === undefined || !isObserved) continue;
       fields = result.fields;
       const row = result.rows.find((one) => one.id === id);
@@ -122,83 +122,84 @@ export class Page implements Tab {
   }
 
   onStored(key: string, record: EntityRecord | undefined): void {
-    this.hasStoreFailed = false;
-    const isNew = !this.usedMillis.has(key);
-    this.note(key, record);
-    if (isNew && record) this.evict();
+    this.#hasStoreFailed = false;
+    const isNew = !this.#usedMillis.has(key);
+    this.#note(key, record);
+    if (isNew && record) this.#evict();
   }
 
   onStoreFailed(error: unknown): void {
-    this.hasStoreFailed = true;
+    this.#hasStoreFailed = true;
     this.environment.report(error);
     this.update();
   }
 
   update(): void {
-    const entities = [...this.entities.values()].filter(({ isObserved }) => isObserved);
+    const entities = [...this.#entities.values()].filter(({ isObserved }) => isObserved);
     const texts = entities.flatMap(({ textReaders }) => [...textReaders]);
-    for (const { snapshots } of [...entities, ...texts, ...this.lists.values(), this])
+    for (const { snapshots } of [...entities, ...texts, ...this.#lists.values(), this])
       snapshots.publish((error) => this.environment.report(error));
-    this.schedule();
+    this.#schedule();
   }
 
   /** Finds the records with changes to send or refusals to show. */
-  private async start(): Promise<void> {
+  async #start(): Promise<void> {
     try {
       const records = await this.environment.store.readAll();
       for (const record of this.stops === 0 ? records : []) {
-        this.note(keyOf(record), record);
+        this.#note(keyOf(record), record);
         if (!isDisposable(record)) this.entity(record).read();
       }
     } catch (error) {
       this.onStoreFailed(error);
     }
-    await this.settled();
-    if (this.phase === 'starting') this.phase = 'running';
+    await this.#settled();
+    if (this.#phase === 'starting') this.#phase = 'running';
     this.update();
   }
 
-  private settled(): Promise<unknown> {
-    return Promise.all([...this.entities.values()].map((entity) => entity.settled()));
+  #settled(): Promise<unknown> {
+    return Promise.all([...this.#entities.values()].map((entity) => entity.settled()));
   }
 
   /** Forgets everything in memory. */
-  private stop(): void {
-    if (this.phase !== 'closed') this.phase = 'cleared';
+  #stop(): void {
+    if (this.#phase !== 'closed') this.#phase = 'cleared';
     this.stops += 1;
-    this.usedMillis.clear();
+    this.#usedMillis.clear();
     this.stream.restart();
-    for (const one of [...this.entities.values(), ...this.lists.values()]) one.forget();
+    for (const one of [...this.#entities.values(), ...this.#lists.values()]) one.forget();
     this.update();
   }
 
-  private onMessage(message: TabMessage): void {
-    if ('isCleared' in message) return this.stop();
+  #onMessage(message: TabMessage): void {
+    if ('isCleared' in message) return this.#stop();
     const [type = '', ...id] = message.changed.split('/');
     this.entity({ type, id: id.join('/') }).onOtherTab();
   }
 
-  private onWake(): void {
+  #onWake(): void {
     this.stream.restart();
-    for (const entity of this.entities.values()) entity.wake();
+    for (const entity of this.#entities.values()) entity.wake();
     this.update();
   }
 
   /** Runs `startRequests` once for all updates of a task. */
-  private schedule(): void {
-    if (this.isScheduled) return;
-    this.isScheduled = true;
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
     void Promise.resolve().then(() => {
-      this.isScheduled = false;
-      this.startRequests();
+      this.#isScheduled = false;
+      this.#startRequests();
     });
   }
 
-  private startRequests(): void {
-    const { stream, entities } = this;
-    if (this.phase === 'cleared' || this.phase === 'closed') return stream.follow(undefined);
+  #startRequests(): void {
+    const entities = this.#entities;
+    const { stream } = this;
+    if (this.#phase === 'cleared' || this.#phase === 'closed') return stream.follow(undefined);
     const due = [...entities.values()].filter((entity) => entity.isDue);
-    const watchers = this.watchers();
+    const watchers = this.#watchers();
     // HTTP/1.1 has six connections for all tabs. So a hidden tab closes its stream as soon as it has a heartbeat.
     if (this.environment.isVisible() && (watchers.length > 0 || this.snapshots.isObserved))
       stream.follow(watchers);
@@ -214,41 +215,41 @@ export class Page implements Tab {
   }
 
   /** In an order that does not depend on requests. */
-  private watchers(): readonly (Entity | List)[] {
-    return [...this.entities, ...this.lists]
+  #watchers(): readonly (Entity | List)[] {
+    return [...this.#entities, ...this.#lists]
       .filter(([, { isObserved }]) => isObserved)
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([, watcher]) => watcher);
   }
 
-  private note(key: string, record: EntityRecord | undefined): void {
-    if (record === undefined) this.usedMillis.delete(key);
-    else this.usedMillis.set(key, isDisposable(record) ? record.usedMillis : Infinity);
-    if (record?.fields) this.descriptions.set(record.type, record.fields);
+  #note(key: string, record: EntityRecord | undefined): void {
+    if (record === undefined) this.#usedMillis.delete(key);
+    else this.#usedMillis.set(key, isDisposable(record) ? record.usedMillis : Infinity);
+    if (record?.fields) this.#descriptions.set(record.type, record.fields);
   }
 
   /** Deletes the oldest records above the limit, except those that this tab uses. */
-  private evict(): void {
-    const excess = this.usedMillis.size - recordsMax;
+  #evict(): void {
+    const excess = this.#usedMillis.size - recordsMax;
     if (excess <= 0) return;
-    const oldest = [...this.usedMillis]
-      .filter(([key, millis]) => millis < Infinity && this.entities.get(key)?.isIdle !== false)
+    const oldest = [...this.#usedMillis]
+      .filter(([key, millis]) => millis < Infinity && this.#entities.get(key)?.isIdle !== false)
       .sort(([, a], [, b]) => a - b);
     for (const [key] of oldest.slice(0, excess)) {
-      this.usedMillis.delete(key);
-      this.entities.delete(key);
+      this.#usedMillis.delete(key);
+      this.#entities.delete(key);
       this.environment.store
         .update(key, (record) => (record && isDisposable(record) ? undefined : record))
         .catch((error: unknown) => this.onStoreFailed(error));
     }
   }
 
-  private snapshot(): PageSnapshot {
-    const entities = [...this.entities.values()];
+  #snapshot(): PageSnapshot {
+    const entities = [...this.#entities.values()];
     const pending = entities.reduce((sum, entity) => sum + entity.pending, 0);
     const isSyncing =
-      pending > 0 || this.watchers().some(({ state }) => state === 'loading' || state === 'syncing');
-    const own: LiveState = this.phase === 'starting' ? 'loading' : isSyncing ? 'syncing' : 'fresh';
+      pending > 0 || this.#watchers().some(({ state }) => state === 'loading' || state === 'syncing');
+    const own: LiveState = this.#phase === 'starting' ? 'loading' : isSyncing ? 'syncing' : 'fresh';
     const refusing = entities.filter(({ refusals }) => refusals.length > 0);
     return {
       state: this.problem ?? own,
@@ -256,13 +257,18 @@ export class Page implements Tab {
       refusals: refusing
         .sort((a, b) => (keyOf(a.watched) < keyOf(b.watched) ? -1 : 1))
         .flatMap(({ refusals }) => refusals),
-      isDurable: this.environment.store.isDurable() && !this.hasStoreFailed,
+      isDurable: this.environment.store.isDurable() && !this.#hasStoreFailed,
     };
   }
 }
 
 /** The entry of a key. A new one replaces the first idle one above the limit. */
-function cached<T extends Entity | List>(entries: Map<string, T>, key: string, sizeMax: number, create: () => T): T {
+function cached<T extends Entity | List>(
+  entries: Map<string, T>,
+  key: string,
+  sizeMax: number,
+  create: () => T,
+): T {
   const known = entries.get(key);
   if (known !== undefined) return known;
   for (const [other, entry] of entries) {

@@ -3,7 +3,7 @@
  * concurrent with it. `preview.property.spec.ts` compares this file with the engine.
  */
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
-import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { memberOf } from './values.js';
 import type { FieldDescriptions, SyncChange } from './wire.js';
 
@@ -142,8 +142,8 @@ function apply(policy: Policy, value: Json, operation: JsonObject): Json | undef
 /** In the order of a read. */
 function withElement(elements: readonly Json[], element: Json): readonly Json[] {
   if (elements.includes(element)) return elements;
-  const text = canonicalText(element);
-  const at = elements.findIndex((other) => compareUtf8(canonicalText(other), text) > 0);
+  const text = JSON.stringify(element);
+  const at = elements.findIndex((other) => compareUtf8(JSON.stringify(other), text) > 0);
   return elements.toSpliced(at === -1 ? elements.length : at, 0, element);
 }
 

@@ -1,0 +1,161 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import type { Json, JsonObject } from '@atoll/api/types.js';
+import * as policies from '@atoll/core/crdt/policies.js';
+import type { AnyPolicy, Operation } from '@atoll/core/crdt/policy.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
+import { Scenario, type RegionName } from '@atoll/test/properties/scenario.js';
+import { preview } from './preview.js';
+
+interface Subject {
+  readonly policy: AnyPolicy;
+  readonly operation: fc.Arbitrary<Operation>;
+  readonly fallback?: Json;
+}
+
+const operationOf = (op: readonly string[], others: Readonly<Record<string, fc.Arbitrary<Json>>> = {}) =>
+  fc.record({ op: fc.constantFrom(...op), ...others }, { noNullPrototype: true }) as fc.Arbitrary<Operation>;
+
+const set = operationOf(['set'], {
+  value: fc.constantFrom<Json>(null, false, 0, '', 'a', [1], { a: { b: 1 } }),
+});
+// Reads sort elements by the UTF-8 of their JSON. That is not the order of numbers or of UTF-16.
+const element = fc.constantFrom<Json>('a', 'B', '1', 1, 10, 9, -1.5, true, false, '\uffff', '😀', '"');
+const addOrRemove = operationOf(['add', 'remove'], { element });
+const number = fc.constantFrom(-3, -0.5, 0, 2, 7);
+const toggle = operationOf(['enable', 'disable']);
+const statuses = ['new', 'paid', 'done'];
+
+const leaves: readonly Subject[] = [
+  { policy: policies.lastWriterWins(), operation: set },
+  { policy: policies.multiValue(), operation: set },
+  {
+    policy: policies.counter(),
+    operation: operationOf(['increment'], { by: fc.integer({ min: -3, max: 3 }) }),
+  },
+  { policy: policies.growOnlyCounter(), operation: operationOf(['increment'], { by: fc.nat(3) }) },
+  { policy: policies.addWinsSet(), operation: addOrRemove },
+  { policy: policies.removeWinsSet(), operation: addOrRemove },
+  { policy: policies.flag({ concurrent: 'enable-wins' }), operation: toggle },
+  { policy: policies.flag({ concurrent: 'disable-wins' }), operation: toggle },
+  { policy: policies.maxRegister(), operation: operationOf(['raise'], { value: number }) },
+  { policy: policies.minRegister(), operation: operationOf(['lower'], { value: number }) },
+  {
+    policy: policies.orderedStatus(statuses),
+    operation: operationOf(['advance'], { to: fc.constantFrom(...statuses) }),
+  },
+];
+
+function mapOf({ policy, operation }: Subject): Subject {
+  const key = fc.constantFrom('a', 'constructor', '__proto__');
+  const at = operationOf(['at'], { key, then: operation });
+  return {
+    policy: policies.addWinsMap(policy),
+    operation: fc.oneof(at, at, operationOf(['remove'], { key })),
+  };
+}
+
+const subjects = [
+  ...leaves,
+  ...leaves.slice(0, 2).map((register) => ({ ...register, fallback: 'none' })),
+  ...leaves.map(mapOf),
+  ...leaves.map(mapOf).map(mapOf),
+];
+const withoutPreview = [policies.text(), policies.boundedCounter({ min: 0 })];
+
+function typeOf(
+  { policy, fallback }: Omit<Subject, 'operation'>,
+  onDelete: EntityType['onDelete'],
+): EntityType {
+  const fields = new Map([['it', { policy, ...(fallback !== undefined && { fallback }) }]]);
+  return { name: 'sample', schemaVersion: 1, fields, onDelete, consistency: 'eventual' };
+}
+
+function valueAt(regions: Scenario, region: RegionName): JsonObject | null {
+  const it = regions.valueAt(region);
+  return it === undefined ? null : { it };
+}
+
+test('the subjects are all built-in policies', () => {
+  const names = [...subjects.map(({ policy }) => policy), ...withoutPreview].map(({ name }) => name);
+  expect(new Set(names)).toEqual(new Set(policies.builtInPolicyNames));
+});
+
+test.each(
+  subjects.map(
+    (subject) => [JSON.stringify([subject.policy.description, subject.fallback]), subject] as const,
+  ),
+)(
+  'the preview of a change equals the value that the engine computes, after any concurrent history: %s',
+  (_name, subject) => {
+    const region = fc.constantFrom<RegionName>('eu', 'us', 'ap');
+    const operations = fc.array(subject.operation, { maxLength: 3 });
+    const action = fc.oneof(
+      { arbitrary: operations, weight: 6 },
+      { arbitrary: region, weight: 4 },
+      { arbitrary: fc.constant('delete' as const), weight: 1 },
+    );
+    const steps = fc.array(fc.tuple(region, action), { minLength: 10, maxLength: 25 });
+    const onDelete = fc.constantFrom('update-wins' as const, 'delete-wins' as const);
+    fc.assert(
+      fc.property(steps, onDelete, (steps, onDelete) => {
+        const type = typeOf(subject, onDelete);
+        const { fields } = describeForClients(type);
+        const regions = new Scenario(type);
+        for (const [at, action] of steps) {
+          const before = valueAt(regions, at);
+          if (action === 'delete') {
+            regions.delete(at);
+            expect(preview(fields, before, { kind: 'delete', operations: [] })).toEqual(valueAt(regions, at));
+          } else if (typeof action === 'string') {
+            regions.send(action, at);
+          } else {
+            regions.write(at, action, { observed: 'all' });
+            const operations = action.map((operation) => ({ ...operation, field: 'it' }));
+            expect(preview(fields, before, { kind: 'update', operations })).toEqual(valueAt(regions, at));
+          }
+        }
+      }),
+      { numRuns: 60 },
+    );
+  },
+);
+
+test('a new entity has the initial values of fields without a preview', () => {
+  const fields = describeForClients(typeOf({ policy: policies.text() }, 'update-wins')).fields;
+  expect(preview(fields, null, { kind: 'update', operations: [] })).toEqual({ it: '' });
+  for (const bounds of [{ min: 0 }, { min: 3 }, { min: -5, max: 5 }, { min: -5, max: -2 }]) {
+    const type = typeOf({ policy: policies.boundedCounter(bounds) }, 'update-wins');
+    const { value } = new Scenario(type).write('eu', []).valueAt('eu') as JsonObject;
+    const shown = preview(describeForClients(type).fields, null, { kind: 'update', operations: [] });
+    expect(shown).toEqual({ it: { value, escrowHere: 0 } });
+  }
+});
+
+test('an operation that is invalid or has no preview leaves the value as it is', () => {
+  const operation = fc.record({
+    op: fc.constantFrom('at', 'splice', 'update', 'spend', 'add', 'raise', 'increment', 'advance', 'other'),
+    key: fc.constantFrom<Json>(1, null),
+    then: fc.jsonValue() as fc.Arbitrary<Json>,
+    by: fc.constantFrom<Json>(0.5, '1', null),
+    value: fc.constantFrom<Json>('1', null),
+    to: fc.constant('unknown'),
+  });
+  const policy = fc.constantFrom(...subjects.map((subject) => subject.policy), ...withoutPreview);
+  fc.assert(
+    fc.property(
+      policy,
+      operation,
+      fc.constantFrom('it', 'other', 'constructor'),
+      (policy, operation, field) => {
+        const { fields } = describeForClients(typeOf({ policy }, 'update-wins'));
+        const value = preview(fields, null, { kind: 'update', operations: [] });
+        expect(preview(fields, value, { kind: 'update', operations: [{ ...operation, field }] })).toEqual(
+          value,
+        );
+      },
+    ),
+    { numRuns: 1_000 },
+  );
+});
