@@ -33,6 +33,32 @@ export class ScratchDatabase {
     return created;
   }
 
+  get name(): string {
+    return new URL(this.url).pathname.slice(1);
+  }
+
+  /** Gives new connections settings with which Atoll would fail or lose data, unless it overrides them. */
+  async setUnusualDefaults(): Promise<void> {
+    const defaults = [
+      `default_transaction_isolation = serializable`,
+      `synchronous_commit = off`,
+      `search_path = trap, pg_catalog`,
+      `datestyle = 'SQL, DMY'`,
+      `timezone = 'Asia/Kolkata'`,
+      `bytea_output = escape`,
+      `extra_float_digits = -15`,
+      `standard_conforming_strings = off`,
+      `quote_all_identifiers = on`,
+      `lock_timeout = 1`,
+      `idle_in_transaction_session_timeout = 1`,
+      `enable_nestloop = off`,
+    ];
+    await this.sql.query(`
+      create schema trap;
+      create function trap.clock_timestamp() returns timestamptz language plpgsql as $$ begin raise 'trapped'; end $$;
+      ${defaults.map((one) => `alter database ${this.name} set ${one}`).join(';')}`);
+  }
+
   async createRole(): Promise<TestRole> {
     const name = `role_${randomBytes(6).toString('hex')}`;
     await this.superuser.query(`create role ${name} login password '${name}'`);

@@ -47,7 +47,7 @@ describe('the bundle of a region', () => {
     expect(stack).not.toContain('bundle');
     const [, file = '', line] = /^ +at .*?(libs\/\S+\.ts):(\d+)/m.exec(stack) ?? [];
     const lines = (await readFile(join(repositoryRoot, file), 'utf8')).split('\n');
-    expect(lines[Number(line) - 1]).toContain('new LogUnavailable(');
+    expect(lines[Number(line) - 1]).toContain('new ConnectionFailed(');
   });
 
   it('loads no Kafka client before one is chosen, and no package of this repository from outside', async () => {

@@ -52,6 +52,7 @@ async function openLog(
   { log, restart }: ProcessHost,
 ): Promise<PostgresEventLog> {
   const deadline = Date.now() + databaseMillisMax;
+  let logged = '';
   for (;;) {
     try {
       return await openPostgresEventLog({
@@ -67,7 +68,8 @@ async function openLog(
       });
     } catch (error) {
       if (!(error instanceof LogUnavailable) || Date.now() > deadline) throw error;
-      log('warn', 'the database does not respond yet', { error });
+      if (error.message !== logged) log('warn', 'the database does not respond yet', { error });
+      logged = error.message;
       await pause(databaseRetryMillis);
     }
   }

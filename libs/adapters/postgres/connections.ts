@@ -1,9 +1,17 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import pg from 'pg';
+import { assert } from '@atoll/core/encoding/assert.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
-import { DatabaseRefused, failureOf, messageOf } from './failures.js';
-import { isForbidden } from './privileges.js';
-import { runBinary, type ParameterWriter, type Row, type Statement } from './protocol/binary-query.js';
+import { DatabaseRefused, failureOf, messageOf, sqlStateOf } from './failures.js';
+import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js';
+import {
+  openSession,
+  serverChanged,
+  type ConnectionCheck,
+  type Session,
+  type TransactionMode,
+} from './protocol/session.js';
+import { adviceFor, type ConnectionAdvice } from './requirements/connection-failures.js';
 
 export interface ConnectionOptions {
   /** `postgres://user:password@host:port/database` */
@@ -18,37 +26,31 @@ export interface ConnectionOptions {
   readonly acquireMillisMax: number;
 }
 
-/** Checks a new connection before its first use. @throws DatabaseRefused to reject it */
-export type ConnectionCheck = (client: pg.ClientBase) => Promise<void>;
+/** No connection could be opened. */
+export class ConnectionFailed extends LogUnavailable {
+  constructor(
+    readonly problem: string,
+    readonly advice: ConnectionAdvice,
+    options: ErrorOptions,
+  ) {
+    super(`${problem}; ${advice.remedy}`, options);
+  }
+}
 
 const connectMillisMax = 3_000;
 const backoffMillisFirst = 20;
 const backoffMillisMax = 500;
-
-/**
- * Every statement reads by key, in the order of an index. Plans are made once per connection, often before the tables
- * have statistics, and a plan for an empty table would scan a full one. So the planner avoids sequential scans, sorts
- * and joins of whole tables wherever there is an alternative.
- *
- * The trigger of an index must see the entries that a build has added while the commit waited: it needs `read committed`.
- */
-const sessionSettings = `
-  set synchronous_commit = on; set jit = off; set timezone = 'UTC'; set client_min_messages = warning;
-  set plan_cache_mode = force_generic_plan; set enable_seqscan = off; set enable_bitmapscan = off;
-  set enable_sort = off; set enable_hashjoin = off; set enable_mergejoin = off;
-  set default_transaction_isolation = 'read committed'`;
+/** Firewalls and balancers drop a connection that is silent for some minutes, and tell neither end. */
+const keepAliveMillis = 30_000;
 
 /** A pool of connections to one database. It reconnects after an outage of any length. */
 export class Connections {
   private readonly pool: pg.Pool;
-  private readonly acquireMillisMax: number;
-  private readonly statementMillisMax: number;
+  private readonly sessions = new WeakMap<pg.ClientBase, Session>();
   private check: ConnectionCheck = async () => {};
   private isClosed = false;
 
-  constructor(options: ConnectionOptions) {
-    this.acquireMillisMax = options.acquireMillisMax;
-    this.statementMillisMax = options.statementMillisMax;
+  constructor(private readonly options: ConnectionOptions) {
     this.pool = new pg.Pool({
       connectionString: options.url,
       application_name: options.applicationName,
@@ -56,6 +58,7 @@ export class Connections {
       idleTimeoutMillis: 0,
       connectionTimeoutMillis: connectMillisMax,
       keepAlive: true,
+      keepAliveInitialDelayMillis: keepAliveMillis,
       query_timeout: options.statementMillisMax + options.responseGraceMillis,
       onConnect: (client) => this.prepareSession(client) as unknown,
     });
@@ -65,8 +68,7 @@ export class Connections {
 
   /** The pool awaits this before it hands out a new connection. */
   private async prepareSession(client: pg.ClientBase): Promise<void> {
-    await client.query(`set statement_timeout = ${this.statementMillisMax}; ${sessionSettings}`);
-    await this.check(client);
+    this.sessions.set(client, await openSession(client, this.options.statementMillisMax, this.check));
   }
 
   /** Applies to connections that are opened from now on. */
@@ -80,51 +82,33 @@ export class Connections {
    * @param acquireMillisMax how long it waits for a connection; 0: one attempt
    * @throws LogUnavailable when nothing was sent; else the errors of `pg`
    */
-  async run(
+  run(
     statement: Statement,
     values: readonly unknown[] = [],
-    acquireMillisMax = this.acquireMillisMax,
+    acquireMillisMax?: number,
   ): Promise<readonly Row[]> {
-    return this.use(async (client) => {
-      const { rows } = await client.query({ ...statement, values: [...values], rowMode: 'array' });
-      return rows;
-    }, acquireMillisMax);
+    return this.use((session) => session.run(statement, values), acquireMillisMax);
   }
 
   /** Like `run`, with parameters in binary format and less garbage: for large and frequent statements. */
-  async runBinary(statement: Statement, parameters: readonly ParameterWriter[]): Promise<readonly Row[]> {
-    return this.use((client) => runBinary(client, statement, parameters));
+  runBinary(statement: Statement, parameters: readonly ParameterWriter[]): Promise<readonly Row[]> {
+    return this.use((session) => session.runBinary(statement, parameters));
   }
 
-  /** Lends a connection. After an error that leaves its state unknown, the connection is closed. */
-  async use<T>(
-    action: (client: pg.ClientBase) => Promise<T>,
-    acquireMillisMax = this.acquireMillisMax,
+  /**
+   * Runs several statements in one transaction, and commits it unless the action has ended it. The statements must have no names, and
+   * may use `set` only as `set local`.
+   */
+  transaction<T>(
+    action: (client: pg.ClientBase, isPooled: boolean) => Promise<T>,
+    mode: TransactionMode = 'read committed',
   ): Promise<T> {
-    const client = await this.acquire(acquireMillisMax);
-    let isBroken = false;
-    const onError = (): void => {
-      isBroken = true;
-    };
-    client.on('error', onError);
-    try {
-      return await action(client);
-    } catch (error) {
-      if (failureOf(error) !== 'refused') isBroken = true;
-      throw error;
-    } finally {
-      client.removeListener('error', onError);
-      client.release(isBroken);
-    }
-  }
-
-  /** Runs several statements in one transaction that starts with the statement `begin`. */
-  async transaction<T>(begin: string, action: (client: pg.ClientBase) => Promise<T>): Promise<T> {
-    return this.use(async (client) => {
-      await client.query(begin);
+    return this.use(async (session) => {
+      const { client, isPooled } = session;
+      await session.begin(mode);
       try {
-        const result = await action(client);
-        await client.query('commit');
+        const result = await action(client, isPooled);
+        if (client.getTransactionStatus() !== 'I') await client.query('commit');
         return result;
       } catch (error) {
         // Report the first error. If the rollback fails too, `use` closes the connection.
@@ -132,6 +116,36 @@ export class Connections {
         throw error;
       }
     });
+  }
+
+  /**
+   * Lends a connection. After an error that leaves its state unknown, the connection is closed.
+   *
+   * Behind a pooler, connections outlive a restart of their server. Each is replaced at its next use, by one that is checked.
+   */
+  private async use<T>(
+    action: (session: Session) => Promise<T>,
+    acquireMillisMax = this.options.acquireMillisMax,
+  ): Promise<T> {
+    for (let replaced = 0; ; replaced += 1) {
+      const client = await this.acquire(acquireMillisMax);
+      const session = this.sessions.get(client);
+      assert(session !== undefined, 'the pool prepares each connection');
+      let isBroken = false;
+      const onError = (): void => {
+        isBroken = true;
+      };
+      client.on('error', onError);
+      try {
+        return await action(session);
+      } catch (error) {
+        if (session.isPooled || failureOf(error) !== 'refused') isBroken = true;
+        if (sqlStateOf(error) !== serverChanged || replaced === this.options.connections) throw error;
+      } finally {
+        client.removeListener('error', onError);
+        client.release(isBroken);
+      }
+    }
   }
 
   async close(): Promise<void> {
@@ -149,8 +163,9 @@ export class Connections {
         return await this.pool.connect();
       } catch (error) {
         if (error instanceof DatabaseRefused) throw new LogUnavailable(error.message, { cause: error });
-        if (isForbidden(error) || performance.now() + backoffMillis >= deadline)
-          throw new LogUnavailable(`cannot connect to Postgres: ${messageOf(error)}${adviceFor(error)}`, {
+        const advice = adviceFor(error, this.options.url);
+        if (advice.isLasting || performance.now() + backoffMillis >= deadline)
+          throw new ConnectionFailed(`cannot connect to Postgres: ${messageOf(error)}`, advice, {
             cause: error,
           });
       }
@@ -158,13 +173,4 @@ export class Connections {
       backoffMillis = Math.min(backoffMillis * 2, backoffMillisMax);
     }
   }
-}
-
-/** SQLSTATE too_many_connections. */
-const tooManyConnections = '53300';
-
-function adviceFor(error: unknown): string {
-  return error instanceof pg.DatabaseError && error.code === tooManyConnections
-    ? '; other clients hold the connections of the server: give their roles a limit, with "alter role NAME connection limit 10", and let only known hosts connect'
-    : '';
 }

@@ -24,15 +24,27 @@ const classesOfBadRows: ReadonlySet<string> = new Set(['21', '22', '23', '54']);
  * `unknown`, when it may have committed.
  *
  * Only severity ERROR from the server proves that nothing was written. With FATAL, the backend may have stopped between
- * the commit and its response. A lost connection or a timeout on this side proves nothing.
+ * the commit and its response. A lost connection or a timeout on this side proves nothing, nor does a pooler that reports
+ * its own lost connection. The severity is in the language of the server, so the SQLSTATE decides wherever it can.
  */
 export function failureOf(error: unknown): 'refused' | 'failed' | 'unknown' {
-  if (!(error instanceof pg.DatabaseError) || error.severity !== 'ERROR') return 'unknown';
-  return classesOfBadRows.has(error.code?.slice(0, 2) ?? '') ? 'refused' : 'failed';
+  if (!(error instanceof pg.DatabaseError) || classOf(error) === connectionException) return 'unknown';
+  if (classesOfBadRows.has(classOf(error))) return 'refused';
+  return error.severity === 'ERROR' || error.code === queryCanceled ? 'failed' : 'unknown';
 }
+
+function classOf({ code = '' }: pg.DatabaseError): string {
+  return code.slice(0, 2);
+}
+
+/** SQLSTATE class. */
+const connectionException = '08';
 
 /** SQLSTATE query_canceled, which the statement timeout causes. */
 const queryCanceled = '57014';
+
+/** SQLSTATE. */
+export const insufficientPrivilege = '42501';
 
 /** SQLSTATE of the lock timeout. */
 export const lockNotAvailable = '55P03';
@@ -65,9 +77,8 @@ const classesOfUnreadableRows: ReadonlySet<string> = new Set([...classesOfBadRow
 
 /** The error of the port for a read of several rows, one of which may have caused the failure. */
 export function readError(error: unknown): Error {
-  const isOfRows =
-    error instanceof pg.DatabaseError && classesOfUnreadableRows.has(error.code?.slice(0, 2) ?? '');
-  if (!isOfRows || error.severity !== 'ERROR') return unavailable(error);
+  const isOfRows = error instanceof pg.DatabaseError && classesOfUnreadableRows.has(classOf(error));
+  if (!isOfRows || error.severity === 'FATAL') return unavailable(error);
   return new ReadRefused(`Postgres could not read one of the rows: ${messageOf(error)}`, { cause: error });
 }
 

@@ -4,7 +4,17 @@ import { writeFileSync } from 'node:fs';
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
 import pg from 'pg';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  test,
+  vi,
+  type TestContext,
+} from 'vitest';
 import { CommitTimedOut, CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import {
   cart,
@@ -16,6 +26,7 @@ import {
   storedEvent,
   Writer,
 } from '@atoll/test/contracts/event-log/fixtures.js';
+import { startPgBouncer } from '@atoll/test/integration/pg-bouncer.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { startStack, type OwnedDevStack } from '@atoll/devstack/stack.js';
 import {
@@ -40,6 +51,29 @@ async function open(changes: Partial<PostgresEventLogOptions> = {}): Promise<Pos
   });
   logs.push(log);
   return log;
+}
+
+/** The URL of the database behind PgBouncer in transaction mode. */
+async function pooled(context: TestContext): Promise<string> {
+  const pooler = await startPgBouncer(context, stack.region('eu').postgresUrl);
+  context.onTestFinished(() => pooler.stop());
+  return pooler.url;
+}
+
+/** Changes a setting of the server until the test ends. */
+async function setInServer(context: TestContext, name: string, value: string): Promise<void> {
+  const shown = async (client: pg.Client): Promise<string> =>
+    (await client.query(`show ${name}`)).rows[0][name];
+  const apply = async (change: string, expected: string): Promise<void> => {
+    const client = await administer();
+    await client.query(`alter system ${change}`);
+    await client.query('select pg_reload_conf()');
+    await vi.waitFor(async () => expect(await shown(client)).toBe(expected), patient);
+    await client.end();
+  };
+  const before = await shown(sql);
+  context.onTestFinished(() => apply(`reset ${name}`, before));
+  await apply(`set ${name} = '${value}'`, value);
 }
 
 async function administer(): Promise<pg.Client> {
@@ -212,6 +246,46 @@ describe('a server that was promoted', () => {
     await expect(careful.owners()).rejects.toThrow(/another database/);
     expect(isReported).toBe(true);
   });
+
+  test('gets no statement over a connection that a pooler has kept open (INV-8)', async (context) => {
+    const log = await open({ url: await pooled(context) });
+    const fence = await owned(log);
+    await promote();
+    const outcome = () => log.commit([part(fence)]).catch(String);
+    await expect.poll(outcome, patient).toMatch(/another database/);
+    expect((await sql.query('select batch from atoll.shard_owner where shard = 0')).rows).toEqual([
+      { batch: '0' },
+    ]);
+  });
+
+  test('was refused as long as it was a standby', async () => {
+    const running = await open({ standby: 'synchronous', acquireMillisMax: 0 });
+    const { rows } = await sql.query<{ data_directory: string }>('show data_directory');
+    writeFileSync(join(rows[0]?.data_directory ?? '', 'standby.signal'), '');
+    await stack.kill('eu', 'postgres');
+    await stack.start('eu', 'postgres');
+    sql = await administer();
+    try {
+      const remedy = expect.stringMatching(/is a standby.*lead to the primary/) as unknown;
+      await expect(open()).rejects.toMatchObject({ name: 'DatabaseRefused', message: remedy });
+      await expect(running.database.read()).rejects.toMatchObject({
+        name: 'LogUnavailable',
+        message: remedy,
+      });
+    } finally {
+      await sql.query('select pg_promote()');
+    }
+    expect(await running.database.read()).toMatchObject({ loss: undefined });
+  });
+});
+
+describe('a synchronous standby that is not connected', () => {
+  test('lets a start wait, and is named', async (context) => {
+    await setInServer(context, 'synchronous_standby_names', 'gone');
+    const opening = open();
+    await expect(opening).rejects.toBeInstanceOf(LogUnavailable);
+    await expect(opening).rejects.toThrow(/waits for a synchronous standby.*start the standby/);
+  });
 });
 
 describe('a full disk', () => {
@@ -285,6 +359,20 @@ describe('a restart of Postgres after a crash', () => {
     await health;
     for (const row of rows.slice(25)) await writer.write({ entities: [row] });
     expect(await log.listEntities('cart', undefined, 100)).toHaveLength(50);
+  });
+
+  test('keeps all commits behind a pooler, although the server does not wait for its log by default', async (context) => {
+    await setInServer(context, 'synchronous_commit', 'off');
+    await setInServer(context, 'wal_writer_delay', '10s');
+    const log = await open({ url: await pooled(context), acquireMillisMax: 60_000 });
+    const writer = await Writer.of(log);
+    for (let id = 0; id < 25; id += 1) await writer.write({ entities: [entityRow(cart(String(id)))] });
+    await stack.kill('eu', 'postgres');
+    await stack.start('eu', 'postgres');
+    // Over a new connection, which waits until the pooler has noticed the restart.
+    await log.database.read();
+    await writer.write({ entities: [entityRow(cart('later'))] });
+    expect(await log.listEntities('cart', undefined, 100)).toHaveLength(26);
   });
 
   test('leaves each commit in progress either complete or absent', async () => {

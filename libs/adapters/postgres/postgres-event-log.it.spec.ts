@@ -7,6 +7,7 @@ let database: ScratchDatabase;
 
 beforeAll(async () => {
   database = await ScratchDatabase.create();
+  await database.setUnusualDefaults();
 });
 afterAll(() => database?.drop());
 

@@ -2,7 +2,8 @@ import { randomBytes } from 'node:crypto';
 import type { ClientBase } from 'pg';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
-import type { EventLog, RegionIdentity } from '@atoll/engine/ports/event-log.js';
+import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import { LogUnavailable, type EventLog, type RegionIdentity } from '@atoll/engine/ports/event-log.js';
 import type { RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import { assertCommitRules } from '@atoll/engine/ports/shard-commit-rules.js';
 import { Actors } from './actors.js';
@@ -10,26 +11,35 @@ import { commitStatement } from './commit/commit-statement.js';
 import { actorsOf } from './commit/table-writes.js';
 import * as checkpoints from './checkpoints.js';
 import * as conflictReads from './conflict-reads.js';
-import { Connections } from './connections.js';
+import { ConnectionFailed, Connections } from './connections.js';
 import { declareTypes, learnTypes, readTypes } from './declared-types.js';
 import * as entityReads from './entity-reads.js';
 import * as eventReads from './event-reads.js';
-import { commitError, DatabaseRefused, readError, unavailable } from './failures.js';
+import {
+  commitError,
+  DatabaseRefused,
+  insufficientPrivilege,
+  messageOf,
+  readError,
+  sqlStateOf,
+  unavailable,
+} from './failures.js';
 import { queryIndex } from './indexes/index-pages.js';
 import * as indexUpkeep from './indexes/index-upkeep.js';
 import { migrate } from './migrate.js';
 import * as mutationLog from './mutation-log.js';
 import * as offsets from './offsets.js';
 import * as ownership from './ownership.js';
-import { refusedIfForbidden, requirePrivileges } from './privileges.js';
 import type { Statement } from './protocol/binary-query.js';
+import { openRegion, PostgresRegionDatabase, requireSameDatabase, type Standby } from './region-identity.js';
 import {
-  openRegion,
-  PostgresRegionDatabase,
-  readServerIdentity,
-  requireSameDatabase,
-  type Standby,
-} from './region-identity.js';
+  checkDatabase,
+  checkPooler,
+  type DatabaseNeeds,
+  type DatabaseProblem,
+} from './requirements/check-database.js';
+import { seeRights } from './requirements/connection-failures.js';
+import { readServerIdentity } from './requirements/server-identity.js';
 import * as shardReads from './shard-reads.js';
 import { createTypeViews, type TypeViews, type ViewedType } from './type-views.js';
 
@@ -77,11 +87,12 @@ const defaults = {
 /**
  * Connects, migrates the schema, and reads or creates the identity of the region.
  *
- * @throws DatabaseRefused when the database belongs to another system or region, has another number of shards, has a newer schema, holds events that `types` cannot read, or lacks rights for the role of the connection
+ * @throws DatabaseRefused when the database belongs to another system or region, has another number of shards, has a newer schema, holds events that `types` cannot read, refuses the login, or fails `checkDatabase`
  * @throws LogUnavailable when the database cannot be reached; retry later
  */
 export async function openPostgresEventLog(options: PostgresEventLogOptions): Promise<PostgresEventLog> {
   const settings = { ...defaults, ...options };
+  const needs = needsOf(settings);
   // No time limits: a migration may take long.
   const setup = new Connections({
     ...settings,
@@ -95,13 +106,14 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
     reads: new Connections({ ...settings, connections: settings.readConnections }),
   };
   try {
-    const { identity, server } = await setup.transaction('begin', async (client) => {
-      await requirePrivileges(client);
+    const { identity, server, isPooled } = await setup.transaction(async (client, isPooled) => {
+      requireNoError(await checkDatabase(client, needs, isPooled));
       await migrate(client);
       const identity = await openRegion(client, settings);
       if (settings.types) await declareTypes(client, settings.types);
-      return { identity, server: await readServerIdentity(client) };
+      return { identity, server: await readServerIdentity(client), isPooled };
     });
+    if (isPooled) await checkPooler(settings, needs);
     const expected = { actor: identity.actor, server, standby: settings.standby };
     const check = async (client: ClientBase): Promise<void> => {
       try {
@@ -117,16 +129,40 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
     const database = new PostgresRegionDatabase(identity, async (action) => {
       const fresh = new Connections({ ...settings, connections: 1 });
       fresh.requireCheck(check);
-      return mapErrors(fresh.use(action).finally(() => fresh.close()));
+      return mapErrors(fresh.transaction(action).finally(() => fresh.close()));
     });
-    return new PostgresEventLog(identity, pools, { actors, database });
+    return new PostgresEventLog(identity, pools, { actors, database, needs });
   } catch (thrown) {
     await closeAll(pools);
-    const error = refusedIfForbidden(thrown, settings.url);
-    throw error instanceof DatabaseRefused ? error : unavailable(error);
+    throw startError(thrown);
   } finally {
     await setup.close();
   }
+}
+
+function needsOf(settings: typeof defaults): DatabaseNeeds {
+  const { standby, commitConnections, briefConnections, readConnections } = settings;
+  // One more for the start, and later for `RegionDatabase`.
+  return { standby, connections: commitConnections + briefConnections + readConnections + 1 };
+}
+
+/** @throws DatabaseRefused; LogUnavailable if all errors may pass */
+function requireNoError(problems: readonly DatabaseProblem[]): void {
+  const errors = problems.filter(({ severity }) => severity === 'error');
+  if (errors.length === 0) return;
+  const Failure = errors.every(({ mayPass }) => mayPass) ? LogUnavailable : DatabaseRefused;
+  throw new Failure(errors.map(({ problem, remedy }) => `${problem}; ${remedy}`).join('\n'));
+}
+
+/** `DatabaseRefused` for an error that another attempt would repeat. */
+function startError(error: unknown): Error {
+  if (error instanceof ConnectionFailed && error.advice.isLasting)
+    return new DatabaseRefused(error.message, { cause: error });
+  if (sqlStateOf(error) !== insufficientPrivilege) return unavailable(error);
+  return new DatabaseRefused(
+    `the Postgres role of this region lacks a right: ${messageOf(error)}; ${seeRights}`,
+    { cause: error },
+  );
 }
 
 /** Separate pools, so that long reads delay neither commits nor leases. */
@@ -147,16 +183,30 @@ export class PostgresEventLog implements EventLog {
   private readonly pools: Pools;
   readonly database: RegionDatabase;
   private readonly actors: Actors;
+  private readonly needs: DatabaseNeeds;
 
   constructor(
     identity: RegionIdentity,
     pools: Pools,
-    { actors, database }: { readonly actors: Actors; readonly database: RegionDatabase },
+    {
+      actors,
+      database,
+      needs,
+    }: { readonly actors: Actors; readonly database: RegionDatabase; readonly needs: DatabaseNeeds },
   ) {
     this.identity = identity;
     this.pools = pools;
     this.actors = actors;
     this.database = database;
+    this.needs = needs;
+  }
+
+  /** Repeats the checks of the start: settings and rights can change while a process runs. @throws LogUnavailable */
+  async findProblems(): Promise<readonly DeploymentProblem[]> {
+    const found = await mapErrors(
+      this.pools.reads.transaction((client, isPooled) => checkDatabase(client, this.needs, isPooled)),
+    );
+    return found.map(({ mayPass: _mayPass, ...problem }) => problem);
   }
 
   /** Waits for the calls in progress, then closes all connections. */
@@ -194,21 +244,17 @@ export class PostgresEventLog implements EventLog {
 
   readonly checkWritable: EventLog['checkWritable'] = () =>
     mapErrors(
-      this.pools.commits.use(async (client) => {
-        await client.query('begin');
-        try {
-          await client.query({ ...storeAndForget, values: [randomBytes(checkedBytes)] });
-        } finally {
-          await client.query('rollback').catch(() => undefined);
-        }
+      this.pools.commits.transaction(async (client) => {
+        await client.query(storeAndForget, [randomBytes(checkedBytes)]);
+        await client.query('rollback');
       }),
     );
 
   readonly learnTypes: EventLog['learnTypes'] = (added) =>
     mapErrors(
-      added.length === 0
-        ? this.pools.reads.use(readTypes)
-        : this.pools.reads.transaction('begin', (client) => learnTypes(client, added)),
+      this.pools.reads.transaction((client) =>
+        added.length === 0 ? readTypes(client) : learnTypes(client, added),
+      ),
     );
 
   // Ownership of shards
@@ -319,12 +365,9 @@ export class PostgresEventLog implements EventLog {
 const checkedBytes = 64 * 1024;
 
 /** No shard has this number, so the row clashes with no other. */
-const storeAndForget: Statement = {
-  name: 'atoll_check_writable',
-  text: `
-    insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof)
-    values (extract(epoch from clock_timestamp()) * 1000000, 0, -1, 0, '', '', '', $1, '')`,
-};
+const storeAndForget = `
+  insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof)
+  values (extract(epoch from clock_timestamp()) * 1000000, 0, -1, 0, '', '', '', $1, '')`;
 
 const readClock: Statement = {
   name: 'atoll_now',

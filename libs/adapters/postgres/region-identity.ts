@@ -6,13 +6,13 @@ import { firstActors, type Succession } from '@atoll/core/lifecycle/shard-actors
 import type { RegionIdentity } from '@atoll/engine/ports/event-log.js';
 import type { DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import { DatabaseRefused } from './failures.js';
+import {
+  isPromoted,
+  isSameServer,
+  readServerIdentity,
+  type ServerIdentity,
+} from './requirements/server-identity.js';
 import { writeActors } from './shard-actors.js';
-
-/** Identifies the server and its history. At least one value changes after a restore, a copy by dump or a failover. */
-export interface ServerIdentity {
-  readonly systemIdentifier: string;
-  readonly timeline: number;
-}
 
 /**
  * `synchronous`: a commit is confirmed only after the standby has it. A standby that was promoted then has every event, and the
@@ -71,6 +71,13 @@ export async function openRegion(client: ClientBase, options: RegionOptions): Pr
     await client.query('update atoll.region_identity set timeline = $1', [server.timeline]);
   else if (!isSameServer(recorded, server) || !found.is_same_database)
     await storeLoss(client, describeLoss(recorded, server));
+  // The server has withheld these values before.
+  await client.query(
+    `update atoll.region_identity set system_identifier = coalesce(nullif(system_identifier, 0), $1),
+       timeline = coalesce(nullif(timeline, 0), $2)
+     where system_identifier = 0 or timeline = 0`,
+    [server.systemIdentifier, server.timeline],
+  );
   // A database from before these columns existed.
   await client.query(
     `update atoll.region_identity set server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid}
@@ -132,10 +139,8 @@ async function takeOverCopy(
 ): Promise<RegionIdentity> {
   const { rows } = await client.query<{ is_used: boolean; is_original: boolean }>(
     `select exists (select from atoll.shard_owner where lease_until > clock_timestamp()) as is_used,
-       system_identifier = $1 and timeline = $2 and database_oid = ${ownOid}
-         and server_started_at = pg_postmaster_start_time() as is_original
+       database_oid = ${ownOid} and server_started_at = pg_postmaster_start_time() as is_original
      from atoll.region_identity`,
-    [server.systemIdentifier, server.timeline],
   );
   if (rows[0]?.is_original === true)
     throw new DatabaseRefused(
@@ -183,11 +188,6 @@ async function storeLoss(client: ClientBase, loss: string): Promise<void> {
   await client.query('update atoll.region_identity set loss = coalesce(loss, $1)', [loss]);
 }
 
-/** True after a promotion. A point-in-time recovery also starts a new timeline: nothing in the database tells them apart. */
-function isPromoted(recorded: ServerIdentity, server: ServerIdentity): boolean {
-  return recorded.systemIdentifier === server.systemIdentifier && server.timeline > recorded.timeline;
-}
-
 function describeLoss(recorded: ServerIdentity, server: ServerIdentity): string {
   if (isPromoted(recorded, server))
     return (
@@ -195,16 +195,6 @@ function describeLoss(recorded: ServerIdentity, server: ServerIdentity): string 
       'If the old server confirmed each commit only after this standby had it, set ATOLL_STANDBY=synchronous before the next failover'
     );
   return 'the database was restored from a backup, or is a copy, so events may be missing';
-}
-
-export async function readServerIdentity(client: ClientBase): Promise<ServerIdentity> {
-  const { rows } = await client.query<{ system_identifier: string; wal_file: string }>(
-    'select system_identifier::text, pg_walfile_name(pg_current_wal_insert_lsn()) as wal_file from pg_control_system()',
-  );
-  const row = rows[0];
-  assert(row !== undefined, 'pg_control_system returns one row');
-  // The name of the current WAL file begins with the timeline. The control file has it only after a checkpoint.
-  return { systemIdentifier: row.system_identifier, timeline: Number.parseInt(row.wal_file.slice(0, 8), 16) };
 }
 
 /** The database that a process started with. */
@@ -246,10 +236,6 @@ async function readActor(client: ClientBase): Promise<string> {
   }
 }
 
-function isSameServer(a: ServerIdentity, b: ServerIdentity): boolean {
-  return a.systemIdentifier === b.systemIdentifier && a.timeline === b.timeline;
-}
-
 function difference(before: ServerIdentity, now: ServerIdentity): string {
   return `system ${before.systemIdentifier} timeline ${before.timeline}, now system ${now.systemIdentifier} timeline ${now.timeline}`;
 }
@@ -269,7 +255,7 @@ const dayMillis = 24 * 3_600_000;
 export class PostgresRegionDatabase implements RegionDatabase {
   constructor(
     private readonly identity: RegionIdentity,
-    /** Opens a new connection for each use. */
+    /** Runs a transaction, each in a new connection. */
     private readonly connect: <T>(action: (client: ClientBase) => Promise<T>) => Promise<T>,
   ) {}
 
@@ -301,7 +287,6 @@ export class PostgresRegionDatabase implements RegionDatabase {
   confirm(serverStart: string, isConfirmed: boolean, skippedEpochs: number): Promise<void> {
     const { actor } = this.identity;
     return this.connect(async (client) => {
-      await client.query('begin');
       const { rowCount } = await client.query(
         'select from atoll.region_identity where actor = $1 and server_started_at <> $2::timestamptz for update',
         [actor, serverStart],
@@ -319,7 +304,6 @@ export class PostgresRegionDatabase implements RegionDatabase {
          where actor = $1`,
         [actor, serverStart, isConfirmed],
       );
-      await client.query('commit');
     });
   }
 
@@ -330,15 +314,11 @@ export class PostgresRegionDatabase implements RegionDatabase {
   replaceActor(replaces: readonly Actor[]): Promise<boolean> {
     const { region, actor: before } = this.identity;
     return this.connect(async (client) => {
-      await client.query('begin');
       const { rowCount } = await client.query(
         'select from atoll.region_identity where actor = $1 for update',
         [before],
       );
-      if (rowCount === 0) {
-        await client.query('rollback');
-        return false;
-      }
+      if (rowCount === 0) return false;
       const actor = newActor(region);
       const server = await readServerIdentity(client);
       await client.query(
@@ -347,7 +327,6 @@ export class PostgresRegionDatabase implements RegionDatabase {
         [actor, server.systemIdentifier, server.timeline],
       );
       await joinAgain(client, actor, { [region]: { actor, replaces, signature: '' } });
-      await client.query('commit');
       return true;
     });
   }

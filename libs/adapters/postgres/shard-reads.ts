@@ -50,7 +50,7 @@ export async function loadShard(
   shard: number,
   ownActor: Actor,
 ): Promise<ShardImage> {
-  return connections.transaction('begin isolation level repeatable read read only', async (client) => {
+  return connections.transaction(async (client) => {
     const read = async (text: string): Promise<readonly unknown[][]> =>
       (await client.query<unknown[]>({ text, values: [shard], rowMode: 'array' })).rows;
 
@@ -83,7 +83,7 @@ export async function loadShard(
       }),
       publishedOffsets: new Map(offsets.map(([cluster, seq]) => [cluster as string, Number(seq)])),
     };
-  });
+  }, 'repeatable read read only');
 }
 
 const readCursors = {

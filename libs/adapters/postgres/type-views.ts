@@ -64,7 +64,7 @@ export async function createTypeViews(
   connections: Connections,
   types: readonly ViewedType[],
 ): Promise<TypeViews> {
-  return connections.transaction('begin', async (client) => {
+  return connections.transaction(async (client) => {
     await lockSchema(client);
     await ensureSchema(client, 'atoll_data');
     await createIdsFunction(

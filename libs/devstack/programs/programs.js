@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'go' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'docker' | 'mmdebstrap'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'docker' | 'mmdebstrap'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -65,6 +65,13 @@ export const programs = {
       '/Applications/Postgres.app/Contents/Versions/*/bin',
     ],
     packages: { debian: 'postgresql', homebrew: 'postgresql@18', condaForge: 'postgresql=18.6' },
+  },
+  pgbouncer: {
+    title: 'PgBouncer',
+    usedFor: 'pools the connections to Postgres, in tests',
+    commands: ['pgbouncer'],
+    places: ['/usr/sbin'],
+    packages: { debian: 'pgbouncer', homebrew: 'pgbouncer' },
   },
   go: {
     title: 'Go',

@@ -12,7 +12,6 @@ import type { ClientBase } from 'pg';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import type { IndexProgress } from '@atoll/engine/ports/entity-indexes.js';
-import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import type { Connections } from '../connections.js';
 import { lockNotAvailable, sqlStateOf } from '../failures.js';
 import { lockSchema } from '../migrate.js';
@@ -47,7 +46,6 @@ export async function declareIndexes(
     unknown.delete(hash as string);
   if (unknown.size === 0) return;
   await changeIndexes(connections, async (client) => {
-    await requireUnicode(client);
     const types: string[] = [];
     for (const [hash, index] of unknown) {
       const { rowCount } = await client.query(
@@ -58,14 +56,6 @@ export async function declareIndexes(
     }
     return types;
   });
-}
-
-/** With another encoding, the trigger would fail the commit of a character that the encoding lacks. SQL_ASCII converts nothing. */
-async function requireUnicode(client: ClientBase): Promise<void> {
-  const { rows } = await client.query<{ server_encoding: string }>('show server_encoding');
-  const encoding = rows[0]?.server_encoding;
-  if (encoding !== 'UTF8' && encoding !== 'SQL_ASCII')
-    throw new LogUnavailable(`indexes need a database with the encoding UTF8, but this one has ${encoding}`);
 }
 
 /**
@@ -79,7 +69,7 @@ async function changeIndexes(
   change: (client: ClientBase) => Promise<readonly string[]>,
 ): Promise<void> {
   try {
-    await connections.transaction('begin', async (client) => {
+    await connections.transaction(async (client) => {
       await client.query(`${waitForVacuum}; set local lock_timeout = ${lockMillisMax}`);
       await lockSchema(client);
       const types = new Set(await change(client));
@@ -97,7 +87,7 @@ async function changeIndexes(
         ),
       );
       // One message: a process that pauses before its commit would block the commits of all others.
-      await client.query([...triggers, 'commit and chain'].join(';'));
+      await client.query([...triggers, 'commit'].join(';'));
     });
   } catch (error) {
     if (sqlStateOf(error) !== lockNotAvailable) throw error;
@@ -119,7 +109,7 @@ const selectProgress: Statement = {
 
 /** See `EntityIndexes.buildIndex`. */
 export async function buildIndex(connections: Connections, index: IndexDefinition): Promise<IndexProgress> {
-  await connections.use((client) => client.query(buildStepSql(index)));
+  await connections.run({ name: '', text: buildStepSql(index) });
   const [row] = await connections.run(selectProgress, [hashOf(index)]);
   return readProgress(row);
 }

@@ -1,7 +1,8 @@
+import type { Duplex } from 'node:stream';
 import type pg from 'pg';
 import { ByteWriter } from './byte-writer.js';
 
-/** A statement that each connection prepares once, under its name. */
+/** A statement that each direct connection prepares once, under its name. With an empty name, it is parsed each time. */
 export interface Statement {
   readonly name: string;
   readonly text: string;
@@ -17,19 +18,6 @@ export type Row = readonly unknown[];
 /** Writes one parameter in binary format, without its length. */
 export type ParameterWriter = (to: ByteWriter) => void;
 
-/** Runs a statement with parameters in binary format. @throws the errors of `pg` */
-export async function runBinary(
-  client: pg.ClientBase,
-  statement: Statement,
-  parameters: readonly ParameterWriter[],
-): Promise<readonly Row[]> {
-  const query = new BinaryQuery(statement, parameters);
-  return new Promise((resolve, reject) => {
-    query.callback = (error) => (error === null ? resolve(query.rows) : reject(error));
-    client.query(query);
-  });
-}
-
 /** `pg` records here which statements the backend has parsed: name to text. */
 type PreparingConnection = pg.Connection & { readonly parsedStatements: Readonly<Record<string, string>> };
 
@@ -43,9 +31,14 @@ type PreparingConnection = pg.Connection & { readonly parsedStatements: Readonly
  * `pg` accepts such queries in `client.query` and calls the methods below (`Submittable`). Source of the messages:
  * Postgres documentation, "Message Formats".
  */
-class BinaryQuery implements pg.Submittable {
-  readonly rows: (readonly (string | null)[])[] = [];
+export class BinaryQuery implements pg.Submittable {
+  private readonly rows: (readonly (string | null)[])[] = [];
+  /** `pg` wraps it, for its timeout. */
   callback: ((error: Error | null) => void) | undefined;
+  /** Rejects with the errors of `pg`. */
+  readonly result = new Promise<readonly Row[]>((resolve, reject) => {
+    this.callback = (error) => (error === null ? resolve(this.rows) : reject(error));
+  });
   /** `pg` reads `name` and `text` when the backend has parsed the statement. */
   readonly name: string;
   readonly text: string;
@@ -61,7 +54,7 @@ class BinaryQuery implements pg.Submittable {
   }
 
   submit(connection: pg.Connection): void {
-    const to = writerOf(connection);
+    const to = writerOf(connection.stream);
     to.clear();
     if ((connection as PreparingConnection).parsedStatements[this.name] === undefined) writeParse(to, this);
     writeBind(to, this.name, this.parameters, this.binaryColumns);
@@ -69,8 +62,10 @@ class BinaryQuery implements pg.Submittable {
       writeCString(to, '');
       to.int32(0);
     });
-    writeMessage(to, messageType.sync, () => {});
+    connection.stream.cork();
     connection.stream.write(to.written());
+    connection.sync();
+    connection.stream.uncork();
   }
 
   handleRowDescription(): void {}
@@ -99,18 +94,18 @@ class BinaryQuery implements pg.Submittable {
  * One reused buffer per connection. Connections must not share one: after a failure, the socket may still hold a
  * reference to its bytes.
  */
-const writers = new WeakMap<pg.Connection, ByteWriter>();
+const writers = new WeakMap<Duplex, ByteWriter>();
 const messageBytesFirst = 64 * 1024;
 
-function writerOf(connection: pg.Connection): ByteWriter {
-  const existing = writers.get(connection);
+function writerOf(socket: Duplex): ByteWriter {
+  const existing = writers.get(socket);
   if (existing !== undefined) return existing;
   const writer = new ByteWriter(messageBytesFirst);
-  writers.set(connection, writer);
+  writers.set(socket, writer);
   return writer;
 }
 
-const messageType = { bind: 0x42, execute: 0x45, parse: 0x50, sync: 0x53 } as const;
+const messageType = { bind: 0x42, execute: 0x45, parse: 0x50 } as const;
 const format = { text: 0, binary: 1 } as const;
 
 function writeParse(to: ByteWriter, { name, text }: Pick<Statement, 'name' | 'text'>): void {

@@ -2,8 +2,8 @@ import pg from 'pg';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase, type TestRole } from '@atoll/test/integration/scratch-database.js';
-import { DatabaseRefused } from './failures.js';
-import { openPostgresEventLog } from './postgres-event-log.js';
+import { DatabaseRefused } from '../failures.js';
+import { openPostgresEventLog } from '../postgres-event-log.js';
 
 let database: ScratchDatabase;
 beforeEach(async () => {
@@ -70,14 +70,14 @@ test('a role needs no right on the database if its schemas exist', async () => {
 test('a database that another role created is refused with the statements that hand it over', async () => {
   await open(database.url);
   const role = await database.createRole();
-  await database.superuser.query('revoke execute on function pg_control_system() from public');
+  await database.superuser.query('revoke execute on function pg_postmaster_start_time() from public');
   const statements = await statementsFor(role);
   expect(statements).toEqual(
     expect.arrayContaining([
       `  alter schema atoll owner to ${role.name};`,
       `  alter table atoll.event owner to ${role.name};`,
       `  alter view atoll_data.cart owner to ${role.name};`,
-      `  grant execute on function pg_control_system() to ${role.name};`,
+      `  grant execute on function pg_postmaster_start_time to ${role.name};`,
     ]),
   );
   await database.superuser.query(statements.join(''));

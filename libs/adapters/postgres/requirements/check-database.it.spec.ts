@@ -1,0 +1,124 @@
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { cart, entityRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
+import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import { DatabaseRefused } from '../failures.js';
+import {
+  openPostgresEventLog,
+  type PostgresEventLog,
+  type PostgresEventLogOptions,
+} from '../postgres-event-log.js';
+
+let database: ScratchDatabase;
+const logs: PostgresEventLog[] = [];
+beforeEach(async () => {
+  database = await ScratchDatabase.create();
+});
+afterEach(async () => {
+  await Promise.all(logs.splice(0).map((log) => log.close()));
+  await database?.drop();
+});
+
+async function open(changes: Partial<PostgresEventLogOptions> = {}): Promise<PostgresEventLog> {
+  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4, ...changes });
+  logs.push(log);
+  return log;
+}
+
+async function refusalOf(url = database.url): Promise<string> {
+  const error: unknown = await open({ url }).catch((thrown: unknown) => thrown);
+  expect(error).toBeInstanceOf(DatabaseRefused);
+  return (error as Error).message;
+}
+
+const alterDatabase = (change: string) =>
+  database.superuser.query(`alter database ${database.name} ${change}`);
+
+test('a start names all problems of a database with their remedies, and creates nothing', async () => {
+  // The servers of the tests have no fsync.
+  await alterDatabase('set atoll.trust_storage = off');
+  await alterDatabase('set default_transaction_read_only = on');
+  await alterDatabase('set session_replication_role = replica');
+  await alterDatabase('connection limit 9');
+  expect((await refusalOf()).split('\n')).toEqual([
+    expect.stringMatching(/default_transaction_read_only is on; turn it off/),
+    expect.stringMatching(/fsync = off.*; set fsync = on/),
+    expect.stringMatching(/session_replication_role is replica.*; reset it/),
+    expect.stringMatching(/allows 9 connections, but each process needs 10; raise/),
+  ]);
+  expect((await database.sql.query(`select from pg_namespace where nspname = 'atoll'`)).rowCount).toBe(0);
+});
+
+test('a database that cannot store all texts is refused', async () => {
+  const name = `${database.name}_latin`;
+  await database.sql.query(
+    `create database ${name} encoding 'LATIN1' locale_provider libc locale 'C' template template0`,
+  );
+  const refusal = await refusalOf(`${database.url}_latin`).finally(() =>
+    database.superuser.query(`drop database ${name} with (force)`),
+  );
+  expect(refusal).toMatch(/encoding LATIN1.*create database/);
+});
+
+test('a wrong login is refused at once', async () => {
+  expect(await refusalOf(database.url.replace('@', 'x@'))).toMatch(
+    /28P01.*correct the role and its password/,
+  );
+  expect(await refusalOf(`${database.url}x`)).toMatch(/3D000.*create database/);
+});
+
+test('tables that were changed are reported by a running process, and refused with the statements that repair them', async () => {
+  const log = await open();
+  await log.declareIndexes([{ type: 'cart', by: [], orderBy: null }]);
+  await database.sql.query(`
+    alter table atoll.event set unlogged;
+    alter table atoll.cursor enable row level security, force row level security;
+    alter table atoll.entity disable trigger index_cart`);
+  const errors = async () => (await log.findProblems()).filter(({ severity }) => severity === 'error');
+  expect(await errors()).toMatchObject([
+    { subject: 'Postgres', remedy: expect.stringContaining('set logged') },
+  ]);
+  await expect(log.cursors(), 'row security hides no rows').rejects.toThrow(/row-level security/);
+
+  const statements = (await refusalOf()).split('\n').filter((line) => line.endsWith(';'));
+  expect(statements.toSorted()).toEqual([
+    '  alter table atoll.cursor no force row level security;',
+    '  alter table atoll.entity enable trigger index_cart;',
+    '  alter table atoll.event set logged;',
+  ]);
+  await database.sql.query(statements.join(''));
+  expect(await errors()).toEqual([]);
+});
+
+test('a region starts with warnings, and reports them', async () => {
+  // The test itself has two connections.
+  await alterDatabase('connection limit 10');
+  await alterDatabase('set track_counts = off');
+  const log = await open({ standby: 'synchronous' });
+  expect(await log.findProblems()).toMatchObject([
+    { severity: 'warning', problem: expect.stringMatching(/does not vacuum/) },
+    { severity: 'warning', problem: expect.stringMatching(/confirms commits without a standby/) },
+    {
+      severity: 'warning',
+      problem: expect.stringMatching(/free connections, but a further process needs 10/),
+    },
+  ]);
+});
+
+test('a region needs none of the functions that managed services withhold, and uses them once it may', async () => {
+  const functions = 'pg_control_system, pg_current_wal_insert_lsn, pg_walfile_name';
+  await database.superuser.query(`revoke execute on function ${functions} from public`);
+  const log = await open();
+  await (await Writer.of(log)).write({ entities: [entityRow(cart('1'))] });
+  await database.sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
+  const state = await (await open()).database.read();
+  expect(state, 'another server needs evidence').toMatchObject({ isServerChecked: false, loss: undefined });
+
+  await database.superuser.query(`grant execute on function ${functions} to public`);
+  expect(await log.database.read()).toMatchObject({ loss: undefined });
+  expect(await (await open()).database.read()).toMatchObject({ loss: undefined });
+  const recorded = 'select from atoll.region_identity where system_identifier <> 0 and timeline <> 0';
+  expect((await database.sql.query(recorded)).rowCount).toBe(1);
+
+  await database.superuser.query(`revoke execute on function ${functions} from public`);
+  expect(await (await open()).database.read()).toMatchObject({ loss: undefined });
+});
