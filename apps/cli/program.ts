@@ -16,6 +16,7 @@ import { addTraceCommand } from './commands/trace.js';
 import { addTypeCommands } from './commands/type.js';
 import { addWaitCommand } from './commands/wait.js';
 import { addWatchCommand } from './commands/watch.js';
+import { addInitCommand } from './init/init-command.js';
 import { exitCodeOf } from './terminal/exit.js';
 import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
 import { addTransferCommands } from './transfer/transfer-commands.js';
@@ -62,6 +63,7 @@ export function buildProgram(context: ProgramContext, options: ProgramOptions = 
     },
   };
   addDevCommands(program, invocation, defaultDeclaration);
+  addInitCommand(program, invocation);
   addBuildCommand(program, invocation);
   addStatusCommand(program, invocation);
   addConsoleCommand(program, invocation);

@@ -8,14 +8,16 @@ In a project that has [installed](../../README.md#your-own-service) \`@atoll/cli
 
 ## Which regions
 
-Commands send their requests to the development stack that runs on this machine (\`atoll dev\`). For deployed regions, name each with its URL:
+Commands send their requests to the development stack that runs on this machine (\`atoll dev\`). For deployed regions, name the file of [\`atoll init\`](deployment.md), or each region with its URL:
 
 \`\`\`
+atoll status --settings deployment/operator.yaml
 atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --token TOKEN
 \`\`\`
 
 | option | what | default |
 | --- | --- | --- |
+| \`--settings <file>\` | YAML with \`endpoints\` (a URL per region), \`system\`, \`tokenFile\` and \`ca\`. The options below and \`ATOLL_TOKEN\` override it | \`ATOLL_OPERATOR_SETTINGS\`, unless \`--endpoint\` or \`ATOLL_ENDPOINTS\` names the regions |
 | \`--endpoint <region=url...>\` | regions and their URLs | \`ATOLL_ENDPOINTS\`, separated by semicolons |
 | \`--token <token>\` | bearer token | \`ATOLL_TOKEN\` |
 | \`--region <name>\` | the region that gets the request | the first region |
@@ -52,6 +54,11 @@ This page is generated from the program. To update it, run \`npm run test:one --
 /** Options that the introduction explains. */
 const common: ReadonlySet<string> = new Set(['--port-base', '--endpoint', '--token', '--region']);
 
+/** `--settings` of a command without endpoints is another file. */
+function isCommon({ long = '' }: Option, { options }: Command): boolean {
+  return common.has(long) || (long === '--settings' && options.some((one) => one.long === '--endpoint'));
+}
+
 /** The page docs/reference/cli.md: all commands with their options. */
 export function renderReferencePage(program: Command): string {
   return [intro, ...sectionsOf(program, 'atoll')].join('\n');
@@ -68,7 +75,7 @@ function sectionsOf(command: Command, path: string): readonly string[] {
 
 function section(command: Command, name: string): string {
   const usage = [name, ...command.registeredArguments.map(argumentText)].join(' ');
-  const rows = command.options.filter(({ long }) => !common.has(long ?? '')).map(optionRow);
+  const rows = command.options.filter((option) => !isCommon(option, command)).map(optionRow);
   const table = rows.length === 0 ? [] : ['| option | what |', '| --- | --- |', ...rows, ''];
   return [`## ${name}`, '', `\`${usage}\`: ${command.description()}.`, '', ...table].join('\n');
 }

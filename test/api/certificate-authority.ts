@@ -1,7 +1,5 @@
-import { generate } from 'selfsigned';
 import { certificateNameOf, type CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js';
-
-const dayMillis = 86_400_000;
+import { createAuthority, createCertificateKey, issueCertificate } from '@atoll/cli/init/certificates.js';
 
 /** A private CA with short-lived certificates, for tests. */
 export class CertificateAuthority {
@@ -12,36 +10,15 @@ export class CertificateAuthority {
   ) {}
 
   static async create(name = 'Test CA'): Promise<CertificateAuthority> {
-    const { cert, private: key } = await generate([{ name: 'commonName', value: name }], {
-      keyType: 'ec',
-      algorithm: 'sha256',
-      extensions: [
-        { name: 'basicConstraints', cA: true, critical: true },
-        { name: 'keyUsage', keyCertSign: true, critical: true },
-      ],
-    });
-    return new CertificateAuthority(cert, key);
+    const key = createCertificateKey();
+    return new CertificateAuthority(await createAuthority(name, key), key);
   }
 
   /** A certificate for the region and for localhost. @param daysLeft negative for an expired one */
   async issue(region: string, daysLeft = 1): Promise<CertificateFiles> {
-    const { cert, private: key } = await generate([{ name: 'commonName', value: 'Atoll' }], {
-      keyType: 'ec',
-      algorithm: 'sha256',
-      ca: { cert: this.cert, key: this.key },
-      notBeforeDate: new Date(Date.now() - 10 * dayMillis),
-      notAfterDate: new Date(Date.now() + daysLeft * dayMillis),
-      extensions: [
-        {
-          name: 'subjectAltName',
-          altNames: [
-            { type: 2, value: certificateNameOf(region) },
-            { type: 2, value: 'localhost' },
-            { type: 7, ip: '127.0.0.1' },
-          ],
-        },
-      ],
-    });
+    const key = createCertificateKey();
+    const hosts = [certificateNameOf(region), 'localhost', '127.0.0.1'];
+    const cert = await issueCertificate({ cert: this.cert, key: this.key }, { key, hosts, days: daysLeft });
     return { cert, key, ca: this.cert };
   }
 }

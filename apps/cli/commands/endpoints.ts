@@ -7,6 +7,8 @@ import { findRunningStack, portBaseDefault } from './running-stack.js';
 /** Options that select the regions a command sends requests to. */
 export interface EndpointFlags {
   readonly portBase: number;
+  /** Path of the operator.yaml of `atoll init`. */
+  readonly settings?: string;
   /** `region=url` each. Without it: the regions of the running development stack. */
   readonly endpoint?: readonly string[];
   readonly token?: string;
@@ -20,6 +22,7 @@ export function addEndpointOptions(command: Command, { withRegion = true } = {})
         .default(portBaseDefault)
         .argParser(readCount),
     )
+    .option('--settings <file>', 'the operator.yaml of deployed regions (or ATOLL_OPERATOR_SETTINGS)')
     .option(
       '--endpoint <region=url...>',
       'deployed regions, instead of a development stack (or ATOLL_ENDPOINTS)',
@@ -29,13 +32,21 @@ export function addEndpointOptions(command: Command, { withRegion = true } = {})
   return command;
 }
 
-/** The regions of `--endpoint`, else of ATOLL_ENDPOINTS (`us=http://…;eu=http://…`), else of the running stack, with the token. */
+/**
+ * The regions with the token. The first of these names them: `--endpoint`, `--settings`, ATOLL_ENDPOINTS (`us=http://…;eu=http://…`),
+ * ATOLL_OPERATOR_SETTINGS, the running stack. So a variable that was exported for another system never redirects an option.
+ */
 export async function readEndpoints(
   flags: EndpointFlags,
 ): Promise<readonly Pick<RegionClientOptions, 'region' | 'url' | 'token'>[]> {
-  const token = flags.token ?? process.env['ATOLL_TOKEN'];
-  const given =
-    flags.endpoint ?? (process.env['ATOLL_ENDPOINTS'] ?? '').split(';').filter((part) => part !== '');
+  const ofVariable = (process.env['ATOLL_ENDPOINTS'] ?? '').split(';').filter((part) => part !== '');
+  const named =
+    flags.endpoint ?? (flags.settings === undefined && ofVariable.length > 0 ? ofVariable : undefined);
+  // The token of an exported file is only for the regions of that file.
+  const path = flags.settings ?? (named === undefined ? process.env['ATOLL_OPERATOR_SETTINGS'] : undefined);
+  const file = path ? (await import('../init/operator-settings.js')).useOperatorSettings(path) : undefined;
+  const token = flags.token ?? (process.env['ATOLL_TOKEN'] || file?.readToken());
+  const given = named ?? file?.listEndpoints() ?? [];
   const endpoints = given.length > 0 ? given.map(readEndpoint) : await endpointsOfStack(flags.portBase);
   return endpoints.map(([region, url]) => ({ region, url, ...(token ? { token } : {}) }));
 }

@@ -1,7 +1,7 @@
-import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import {
   certificateNameOf,
+  certificatesIn,
   isCertificateOf,
   type CertificateFiles,
 } from '@atoll/adapters/grpc/tls-certificates.js';
@@ -41,14 +41,4 @@ export async function readCertificates(
   if (!authorities.some((one) => last.checkIssued(one) && last.verify(one.publicKey)))
     throw new SettingsError(`${env}: ${paths.cert} is not signed by a CA in ${paths.ca}`);
   return { cert, key, ca };
-}
-
-/** The certificates of a PEM file, in its order; none if one is invalid. */
-function certificatesIn(pem: string): X509Certificate[] {
-  const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-  try {
-    return blocks.map((block) => new X509Certificate(block));
-  } catch {
-    return [];
-  }
 }

@@ -1,4 +1,4 @@
-import type { X509Certificate } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import {
   credentials,
   experimental,
@@ -24,6 +24,16 @@ export function certificateNameOf(region: string): string {
 /** True if the certificate has the name of the region in its `subjectAltName`. The caller has verified who signed it. */
 export function isCertificateOf(region: string, certificate: X509Certificate | undefined): boolean {
   return certificate?.checkHost(certificateNameOf(region), { subject: 'never' }) !== undefined;
+}
+
+/** The certificates of a PEM file, in its order; none if one is invalid. */
+export function certificatesIn(pem: string): X509Certificate[] {
+  const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+  try {
+    return blocks.map((block) => new X509Certificate(block));
+  } catch {
+    return [];
+  }
 }
 
 type CaListener = experimental.CaCertificateUpdateListener;

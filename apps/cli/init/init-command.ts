@@ -1,0 +1,44 @@
+import { Option, type Command } from 'commander';
+import { readNames, type Invocation } from '../commands/invocation.js';
+import { exitCodes } from '../terminal/exit.js';
+import type { InitFlags } from './init-request.js';
+
+/** `atoll init`. The libraries for YAML and certificates are loaded when it is called. */
+export function addInitCommand(program: Command, invocation: Invocation): void {
+  program
+    .command('init')
+    .description(
+      'write keys, certificates, tokens and a settings file for each region of a deployment, and say what is left to do; a further run adds what is missing, and never overwrites a key',
+    )
+    .option('--regions <names>', 'the regions of a new system, separated by commas', readNames)
+    .addOption(
+      new Option('--add <names>', 'further regions of the system').argParser(readNames).conflicts('regions'),
+    )
+    .option('--system <name>', 'name of a new system, such as shop-staging; default: a random one')
+    .option('--kafka <region=brokers...>', 'Kafka brokers, such as us=kafka-1:9092,kafka-2:9092')
+    .option(
+      '--admin-host <region=hosts...>',
+      'where other regions and operators reach a region, also when it is not ready: a balancer, or the machines of its processes',
+    )
+    .option(
+      '--client-host <region=hosts...>',
+      'further names by which services reach it, for its certificate',
+    )
+    .option('--renew', 'write new certificates for the same keys, valid for a year')
+    .option('--dir <folder>', 'the folder of the files', 'deployment')
+    .action((flags: InitFlags) =>
+      invocation.run(async (output) => {
+        const [{ readInitRequest }, { writeDeployment }, { describeOutcome }] = await Promise.all([
+          import('./init-request.js'),
+          import('./write-deployment.js'),
+          import('./describe-outcome.js'),
+        ]);
+        const request = readInitRequest(flags);
+        const outcome = await writeDeployment(request);
+        for (const line of outcome.warnings) output.warn(`warning: ${line}`);
+        const text = describeOutcome(request, outcome, invocation.programName);
+        output.answer(outcome, () => output.say(text));
+        return exitCodes.ok;
+      }),
+    );
+}

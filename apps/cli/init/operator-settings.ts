@@ -1,0 +1,74 @@
+import { readFileSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { getCACertificates, setDefaultCACertificates } from 'node:tls';
+import { usage } from '../terminal/exit.js';
+import { parseYamlObject } from './deployment-folder.js';
+
+/** The settings file for the commands of an operator. Its paths start in its folder. */
+export interface OperatorSettings {
+  readonly system?: string;
+  /** The URL of each region; empty if it is not filled in yet. */
+  readonly endpoints: Readonly<Record<string, string>>;
+  readonly tokenFile?: string;
+  /** PEM file with CAs that commands trust, besides those of the machine. */
+  readonly ca?: string;
+}
+
+const textFields = ['system', 'tokenFile', 'ca'];
+
+/** @throws CommandFailed */
+export function readOperatorSettings(file: string): OperatorSettings {
+  const content = parseYamlObject(readText(file), file).toJS() as Readonly<Record<string, unknown>>;
+  if ('region' in content)
+    throw usage(
+      `${file} is the settings file of a region; this command takes the operator.yaml of \`atoll init\``,
+    );
+  const { endpoints, ...others } = content;
+  for (const [name, value] of Object.entries(others)) {
+    if (!textFields.includes(name))
+      throw usage(`${file}: unknown setting ${name}; the settings are endpoints, ${textFields.join(', ')}`);
+    if (typeof value !== 'string' || value === '') throw usage(`${file}: ${name} must be one value`);
+  }
+  const isObject = typeof endpoints === 'object' && endpoints !== null && !Array.isArray(endpoints);
+  const urls = isObject ? Object.values(endpoints) : [];
+  if (urls.length === 0 || urls.some((url) => typeof url !== 'string'))
+    throw usage(`${file}: endpoints must have a URL per region, such as { us: https://us.example.org:7410 }`);
+  return content as unknown as OperatorSettings;
+}
+
+/** What a command takes from the file, unless an option replaces it. Both methods throw CommandFailed. */
+export interface OperatorAccess {
+  readonly system: string | undefined;
+  /** `region=url` each. */
+  listEndpoints(): readonly string[];
+  readToken(): string | undefined;
+}
+
+/** Reads the file. From now on, all connections of this process also trust its CAs. @throws CommandFailed */
+export function useOperatorSettings(file: string): OperatorAccess {
+  const { system, endpoints, tokenFile, ca } = readOperatorSettings(file);
+  const readBeside = (path: string): string => readText(resolve(dirname(file), path)).trim();
+  if (ca !== undefined) {
+    const pem = readBeside(ca);
+    if (!pem.includes('-----BEGIN CERTIFICATE-----')) throw usage(`${file}: ${ca} contains no certificate`);
+    setDefaultCACertificates([...getCACertificates(), pem]);
+  }
+  return {
+    system,
+    listEndpoints: () =>
+      Object.entries(endpoints).map(([region, url]) => {
+        if (url === '')
+          throw usage(`${file}: fill in endpoints.${region}, such as https://${region}.example.org:7410`);
+        return `${region}=${url}`;
+      }),
+    readToken: () => (tokenFile === undefined ? undefined : readBeside(tokenFile)),
+  };
+}
+
+function readText(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch (error) {
+    throw usage(`cannot read ${path}: ${(error as Error).message}`);
+  }
+}

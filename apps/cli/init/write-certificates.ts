@@ -1,0 +1,80 @@
+import { createPrivateKey } from 'node:crypto';
+import { certificateNameOf, certificatesIn } from '@atoll/adapters/grpc/tls-certificates.js';
+import { CommandFailed, exitCodes } from '../terminal/exit.js';
+import {
+  coversHost,
+  createAuthority,
+  createCertificateKey,
+  hostsOf,
+  issueCertificate,
+  type Authority,
+} from './certificates.js';
+import type { DeploymentFolder } from './deployment-folder.js';
+
+const certificateDays = 365;
+const authorityCert = 'ca.pem';
+const authorityKey = 'secrets/ca-key.pem';
+
+/** Creates the CA of a new system, if it has none. */
+export async function provideAuthority(folder: DeploymentFolder, system: string): Promise<void> {
+  if (folder.has(authorityCert)) return;
+  const cert = await createAuthority(`Atoll ${system}`, folder.provide(authorityKey, createCertificateKey));
+  folder.provide(authorityCert, () => cert);
+}
+
+/** @throws CommandFailed if the folder has no CA that can sign a certificate for a year */
+export function readAuthority(folder: DeploymentFolder): Authority {
+  const refuse = (reason: string) =>
+    new CommandFailed(exitCodes.refused, `cannot sign a certificate: ${reason}`);
+  const [certPath, keyPath] = [folder.pathOf(authorityCert), folder.pathOf(authorityKey)];
+  if (!folder.has(authorityKey)) throw refuse(`${keyPath} is missing; put it back`);
+  const key = folder.read(authorityKey);
+  const privateKey = curveKeyIn(key);
+  if (privateKey === undefined) throw refuse(`${keyPath} is no key of the curve P-256`);
+  const cert = certificatesIn(folder.read(authorityCert)).find((one) => one.checkPrivateKey(privateKey));
+  if (cert === undefined) throw refuse(`${certPath} has no certificate for ${keyPath}`);
+  if (cert.validToDate.getTime() < Date.now() + certificateDays * 86_400_000)
+    throw refuse(`the CA ends on ${cert.validTo}; replace it, as docs/reference/settings.md says`);
+  return { cert: cert.toString(), key };
+}
+
+function curveKeyIn(pem: string) {
+  try {
+    const key = createPrivateKey(pem);
+    return key.asymmetricKeyDetails?.namedCurve === 'prime256v1' ? key : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Writes the certificate of a region if it has none, if that lacks a host, or for `renews`. Its key and its earlier hosts stay.
+ *
+ * @returns a warning if the certificate stays because another CA has signed it
+ */
+export async function writeCertificate(
+  folder: DeploymentFolder,
+  {
+    region,
+    hosts,
+    renews,
+  }: { readonly region: string; readonly hosts: readonly string[]; readonly renews: boolean },
+): Promise<readonly string[]> {
+  const file = `${region}/secrets/cert.pem`;
+  // Loopback is for a port that is forwarded to the machine of an operator.
+  const wanted = [certificateNameOf(region), 'localhost', '127.0.0.1', ...hosts];
+  const [earlier] = folder.has(file) ? certificatesIn(folder.read(file)) : [];
+  const lacking = wanted.filter((host) => earlier === undefined || !coversHost(earlier, host));
+  if (lacking.length === 0 && !renews) return [];
+  const authorities = certificatesIn(folder.read(authorityCert));
+  if (earlier !== undefined && !authorities.some(({ publicKey }) => earlier.verify(publicKey)))
+    return [`${folder.pathOf(file)} is not changed, because another CA has signed it`];
+  const cert = await issueCertificate(readAuthority(folder), {
+    key: folder.provide(`${region}/secrets/cert-key.pem`, createCertificateKey),
+    hosts: [...new Set([...(earlier === undefined ? [] : hostsOf(earlier)), ...lacking])],
+    days: certificateDays,
+  });
+  folder.provide(`${region}/secrets/ca.pem`, () => folder.read(authorityCert));
+  folder.put(file, cert);
+  return [];
+}
