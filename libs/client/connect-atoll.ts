@@ -73,8 +73,9 @@ export function combineRegions<D>(
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));
   const failover = new Failover(byDistance, { connectMillis, timeoutMillis }, clock);
   const feeds = new SharedFeeds(failover);
-  return {
-    session: (options) => createSession<D>({ failover, feeds, refreshMillis }, options),
+  const context: ClientContext = { failover, feeds, refreshMillis };
+  const client: AtollClient<D> = {
+    session: (options) => createSession<D>(context, options),
     barrier: () => failover.call((region, signal) => region.barrier({ signal })),
     async isReady() {
       const ready = await Promise.all(byDistance.map((region) => failover.check(region)));
@@ -85,6 +86,17 @@ export function combineRegions<D>(
       for (const region of byDistance) region.close();
     },
   };
+  return Object.assign(client, { [contextKey]: context });
+}
+
+/** The same symbol in the ES module and in the CommonJS bundle: a service can load both. */
+const contextKey = Symbol.for('atoll.client-context');
+
+/** @throws TypeError if this package has not created the client */
+export function contextOf(client: object): ClientContext {
+  const { [contextKey]: context } = client as { readonly [contextKey]?: ClientContext };
+  if (context === undefined) throw new TypeError('expected a client that connectAtoll has created');
+  return context;
 }
 
 function protocolOf(url: string): string {

@@ -1,6 +1,6 @@
 /** `@atoll/client/internal`: what the other packages of Atoll share with the client. It can change in any release. */
-export type { Clock } from './clock.js';
-export { combineRegions } from './connect-atoll.js';
+export { systemClock, type Clock } from './clock.js';
+export { combineRegions, contextOf } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
 export { connectHttp, type HttpCall, type HttpConnection } from './http-connection.js';
 export { createLive } from './live/create-live.js';
@@ -12,6 +12,9 @@ export {
 } from './live/environment.js';
 export type { EntityRecord } from './live/record.js';
 export * from './live/wire.js';
-export { digestOf } from './mutation-id.js';
+export { digestOf, RequestIds } from './mutation-id.js';
 export { backoffMillis, classifyFailure, retryRead, retryWrite, type RetryOutcome } from './retry.js';
+export type { Failover } from './failover.js';
+export type { RegionClient } from './region-client.js';
+export type { SharedFeeds } from './session/shared-feeds.js';
 export { isAboutBody } from './session/batch.js';

@@ -12,6 +12,7 @@ import { AtollExceptionFilter } from './atoll-exception.filter.js';
 import { AtollHealthIndicator } from './atoll.health.js';
 import { ChangeHandlers, type HandlerOptions } from './change-handlers.js';
 import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
+import { LiveRoutes } from './live/live-routes.js';
 import { SessionInterceptor, type RequestOptions } from './request-session.js';
 
 export interface AtollModuleOptions extends AtollOptions, RequestOptions, HandlerOptions {}
@@ -51,10 +52,11 @@ export class AtollModule implements OnApplicationShutdown {
         client,
         ChangeHandlers,
         AtollHealthIndicator,
+        LiveRoutes,
         { provide: APP_INTERCEPTOR, useClass: SessionInterceptor },
         { provide: APP_FILTER, useClass: AtollExceptionFilter },
       ],
-      exports: [ATOLL_CLIENT, AtollHealthIndicator],
+      exports: [ATOLL_CLIENT, AtollHealthIndicator, LiveRoutes],
     };
   }
 

@@ -3,5 +3,7 @@ export { AtollExceptionFilter } from './atoll-exception.filter.js';
 export { AtollHealthIndicator } from './atoll.health.js';
 export { OnChange, type OnChangeOptions, type PositionStore } from './change-handlers.js';
 export { InjectAtoll, ATOLL_CLIENT } from './inject-atoll.js';
+export type { LiveRules } from './live/live-rules.js';
+export { LiveController } from './live/live.controller.js';
 export { AtollSession } from './request-session.js';
 export { sse } from './sse.js';

@@ -17,6 +17,8 @@ interface FollowRules<T> {
   readonly convert: (notice: Notice) => T;
   /** Called before the first notice of each connection. */
   readonly onOpen?: (region: RegionClient) => void;
+  /** Called when a connection has ended, or could not be opened. */
+  readonly onClose?: () => void;
 }
 
 /**
@@ -26,7 +28,7 @@ interface FollowRules<T> {
  */
 export function followChanges<T>(
   failover: Failover,
-  { queryAfter, convert, onOpen }: FollowRules<T>,
+  { queryAfter, convert, onOpen, onClose }: FollowRules<T>,
 ): AsyncIterableIterator<T> {
   let running: { readonly region: RegionClient; readonly feed: Feed } | undefined;
   const { clock } = failover;
@@ -68,6 +70,7 @@ export function followChanges<T>(
       } finally {
         running?.feed.stop();
         running = undefined;
+        if (!isStopped) onClose?.();
       }
       if (!isStopped) await sleep(clock, reconnectMillis);
     }

@@ -125,6 +125,7 @@ export class FollowedQuery<E> implements LiveList<E> {
 
   private listener(): FeedListener {
     return {
+      needsValues: true,
       onOpen: (region) => {
         this.region = region;
         this.running?.cancel.abort(cancelled);

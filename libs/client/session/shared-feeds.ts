@@ -5,18 +5,23 @@ import { followChanges } from './follow-changes.js';
 
 /** Its methods must not wait or throw: all listeners of a type share one connection. */
 export interface FeedListener {
+  /** While no listener of the type has needed them, the `value` of each notice is `null`. */
+  readonly needsValues: boolean;
   /** Notices now come from this region, for all that it applies from now on. Earlier changes may have had no notice. */
   onOpen(region: RegionClient): void;
   onNotice(notice: Notice): void;
+  /** The connection has failed. No notices come until the next `onOpen`. */
+  onClose?(): void;
   /** No further call follows. @param error absent if the client was closed */
   onEnd(error?: unknown): void;
 }
 
 interface SharedFeed {
-  readonly notices: AsyncIterableIterator<Notice>;
+  notices?: AsyncIterableIterator<Notice>;
+  hasValues: boolean;
   readonly listeners: Set<FeedListener>;
-  /** Of the latest connection. */
-  region?: RegionClient;
+  /** Absent while there is no connection. */
+  region?: RegionClient | undefined;
 }
 
 /** One feed per type for all listeners of a client, while there are any. A region allows few feeds, and each reads all events. */
@@ -27,7 +32,10 @@ export class SharedFeeds {
 
   /** @returns a function that removes the listener */
   listen(type: string, listener: FeedListener): () => void {
-    const feed = this.feeds.get(type) ?? this.open(type);
+    const feed = this.feeds.get(type) ?? { listeners: new Set(), hasValues: false };
+    this.feeds.set(type, feed);
+    if (feed.notices === undefined || (listener.needsValues && !feed.hasValues))
+      this.open(type, feed, listener.needsValues);
     feed.listeners.add(listener);
     if (feed.region !== undefined) listener.onOpen(feed.region);
     return () => {
@@ -39,32 +47,38 @@ export class SharedFeeds {
     for (const [type, feed] of this.feeds) this.end(type, feed);
   }
 
-  private open(type: string): SharedFeed {
-    const feed: SharedFeed = {
-      listeners: new Set(),
-      notices: followChanges(this.failover, {
-        // Not after the last notice: a region that is behind would send nothing for the changes before it.
-        queryAfter: () => ({ type }),
-        convert: (notice) => notice,
-        onOpen: (region) => {
-          feed.region = region;
-          for (const listener of feed.listeners) listener.onOpen(region);
-        },
-      }),
-    };
-    this.feeds.set(type, feed);
-    this.distribute(feed).catch((error: unknown) => this.end(type, feed, error));
-    return feed;
+  /** Replaces the connection, if there is one. */
+  private open(type: string, feed: SharedFeed, hasValues: boolean): void {
+    void feed.notices?.return?.();
+    feed.region = undefined;
+    const notices = followChanges(this.failover, {
+      // Not after the last notice: a region that is behind would send nothing for the changes before it.
+      queryAfter: () => ({ type, values: hasValues }),
+      convert: (notice) => notice,
+      onOpen: (region) => {
+        feed.region = region;
+        for (const listener of feed.listeners) listener.onOpen(region);
+      },
+      onClose: () => {
+        feed.region = undefined;
+        for (const listener of feed.listeners) listener.onClose?.();
+      },
+    });
+    feed.notices = notices;
+    feed.hasValues = hasValues;
+    this.distribute(notices, feed).catch((error: unknown) => {
+      if (feed.notices === notices) this.end(type, feed, error);
+    });
   }
 
-  private async distribute({ notices, listeners }: SharedFeed): Promise<void> {
+  private async distribute(notices: AsyncIterable<Notice>, { listeners }: SharedFeed): Promise<void> {
     for await (const notice of notices) for (const listener of listeners) listener.onNotice(notice);
   }
 
   private end(type: string, feed: SharedFeed, error?: unknown): void {
     if (this.feeds.get(type) !== feed) return;
     this.feeds.delete(type);
-    void feed.notices.return?.();
+    void feed.notices?.return?.();
     for (const listener of feed.listeners) listener.onEnd(error);
     feed.listeners.clear();
   }

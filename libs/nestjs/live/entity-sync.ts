@@ -1,0 +1,224 @@
+import { encodeVersion } from '@atoll/api/etag.js';
+import type { EntityRef, ListedEntity, Seen } from '@atoll/api/types.js';
+import { AtollError } from '@atoll/client';
+import {
+  classifyFailure,
+  RequestIds,
+  hashOfText,
+  type FieldDescriptions,
+  type RegionClient,
+  type SyncChange,
+  type SyncOutcome,
+  type SyncRequest,
+  type SyncResponse,
+  type SyncResult,
+} from '@atoll/client/internal';
+import type { LiveContext } from './live-context.js';
+import { isAboutInput, LiveError, reasonOf } from './live-error.js';
+import { whyInvalidChange, whyInvalidId } from './live-requests.js';
+import { noReadAccess, type Access } from './live-rules.js';
+import { policyOf } from './region-facts.js';
+
+/** No further change is started after this time. A page gives up its request after 10 s, and would send the same ones again. */
+const workMillisMax = 7_000;
+/** Wait in the region. It leaves time to try another one. */
+const maxWaitMillis = 2_000;
+
+/** `pin`: all steps of one attempt use the same region. A session that continued in another one could lack the earlier changes. */
+interface Attempt {
+  readonly region: RegionClient;
+  readonly signal: AbortSignal;
+  readonly fields: FieldDescriptions;
+  /** How many changes earlier attempts may have stored. */
+  readonly doubtfulCount: number;
+  session?: string;
+  /** The version of the entity after the last step. */
+  seen: Seen;
+}
+
+type Refusal = Extract<SyncOutcome, { readonly refused: string }>;
+
+/** One `POST /sync`: reads the entity, executes the changes in order, and reads it again. ADR 0034 explains the rules in backticks. */
+export class EntitySync {
+  private readonly entity: EntityRef;
+  private readonly deadlineMillis: number;
+  /** How many changes may be stored by now. They are the first ones of the request. */
+  private sentCount = 0;
+
+  constructor(
+    private readonly context: LiveContext,
+    private readonly access: Access,
+    private readonly request: SyncRequest,
+  ) {
+    this.entity = { type: request.type, id: request.id };
+    this.deadlineMillis = context.clock.monotonicMillis() + workMillisMax;
+  }
+
+  /** @throws LiveError */
+  async run(): Promise<SyncResponse> {
+    const denied = whyInvalidId(this.entity.id) ?? (await this.access.whyNotRead(this.entity));
+    if (denied !== undefined) return { denied };
+    try {
+      return await this.context.failover.call((region, signal) => this.attempt(region, signal));
+    } catch (error) {
+      if (!(error instanceof AtollError)) throw error;
+      // The region has checked the state vectors of the texts.
+      if (error.code === 'invalid_request' && this.sentCount === 0)
+        throw new LiveError('invalid_request', reasonOf(error));
+      throw unavailable(error.retryable ? undefined : error);
+    }
+  }
+
+  private get isLate(): boolean {
+    return this.context.clock.monotonicMillis() > this.deadlineMillis;
+  }
+
+  private async attempt(region: RegionClient, signal: AbortSignal): Promise<SyncResponse> {
+    const { type, after, changes, texts = {} } = this.request;
+    const valid = changes.filter((change) => whyInvalidChange(change) === undefined);
+    const written = valid.flatMap(({ operations }) => operations.map(({ field }) => field));
+    const expected = [...written, ...Object.keys(texts)];
+    const fields = await this.context.facts.fieldsOf(region, type, { expected, signal });
+    const attempt: Attempt = {
+      region,
+      signal,
+      fields: fields ?? {},
+      doubtfulCount: this.sentCount,
+      seen: {},
+    };
+    if (fields === undefined && attempt.doubtfulCount === 0) return { denied: noReadAccess };
+
+    const before = await this.read(attempt);
+    // `after`
+    const isBehind = !covers(before.seen, after);
+    const outcomes = isBehind ? [] : await this.executeAll(attempt);
+    // `tries`: the page would conclude that the changes without an outcome are not stored.
+    if (outcomes.length < attempt.doubtfulCount) throw unavailable();
+    const read = outcomes.length === 0 ? before : await this.read(attempt);
+    return { outcomes, isBehind, ...resultOf(read), session: attempt.session ?? '', fields: attempt.fields };
+  }
+
+  private async read(attempt: Attempt): Promise<ListedEntity> {
+    const { region, signal, fields, session } = attempt;
+    const { type, id } = this.entity;
+    const wanted = Object.entries(this.request.texts ?? {}).filter(
+      ([name]) => policyOf(fields, name) === 'text',
+    );
+    const texts = wanted.length === 0 ? undefined : Object.fromEntries(wanted);
+    const page = await region.readMany(type, [id], { texts, session, maxWaitMillis, signal });
+    const [read] = page.entities;
+    if (read === undefined) throw new Error('a read returns one entity per id');
+    attempt.session = page.session;
+    attempt.seen = read.seen;
+    return read;
+  }
+
+  private async executeAll(attempt: Attempt): Promise<readonly SyncOutcome[]> {
+    const outcomes: SyncOutcome[] = [];
+    for (const [index, change] of this.request.changes.entries()) {
+      const isDoubtful = index < attempt.doubtfulCount;
+      if (index > 0 && !isDoubtful && this.isLate) break;
+      const outcome = (await this.check(change, attempt)) ?? (await this.execute(change, index, attempt));
+      outcomes.push(isDoubtful ? afterUnansweredAttempt(outcome) : outcome);
+      // `stop`: otherwise a repeated request could store this change after the later ones.
+      if (!('dot' in outcome)) break;
+    }
+    return outcomes;
+  }
+
+  /** Runs directly before its change, so that a rule can read what the earlier changes have stored. */
+  private async check(change: SyncChange, { fields }: Attempt): Promise<Refusal | undefined> {
+    const { access, entity } = this;
+    const invalid = refusal('invalid_request', whyInvalidChange(change));
+    if (invalid) return invalid;
+    if (change.kind === 'delete') return refusal('permission_denied', await access.whyNotDelete(entity));
+    for (const operation of change.operations) {
+      const policy = policyOf(fields, operation.field);
+      if (policy === undefined)
+        return refusal('unknown_field', `${entity.type} has no field '${operation.field}'.`);
+      if (policy === 'bounded-counter')
+        return refusal('permission_denied', `Only the service can change the units of '${operation.field}'.`);
+      const refused = refusal('permission_denied', await access.whyNotChange(entity, operation));
+      if (refused) return refused;
+    }
+    return undefined;
+  }
+
+  /** @throws AtollError if another attempt may succeed */
+  private async execute(change: SyncChange, index: number, attempt: Attempt): Promise<SyncOutcome> {
+    // `observed`
+    if (!covers(attempt.seen, change.observed ?? {})) return { lacks: true };
+    try {
+      const { dot, seen, session } = await this.write(change, attempt);
+      this.sentCount = Math.max(this.sentCount, index + 1);
+      attempt.session = session;
+      // A change that was stored before returns the version of that time.
+      if (!covers(attempt.seen, seen)) attempt.seen = seen;
+      const [actor = '', , seq] = dot.split(':');
+      return { dot: { actor, seq: Number(seq) } };
+    } catch (error) {
+      if (!(error instanceof AtollError)) throw error;
+      const { code } = error;
+      if (isAboutInput(error)) {
+        // `relay`
+        const isLacking = code === 'precondition_failed' && isTextUpdate(change, attempt.fields);
+        return isLacking ? { lacks: true } : { refused: reasonOf(error), code };
+      }
+      if (classifyFailure(error).mayHaveExecuted) this.sentCount = Math.max(this.sentCount, index + 1);
+      if (error.retryable && !this.isLate) throw error;
+      if (!error.retryable) this.context.report(error);
+      return { failed: code };
+    }
+  }
+
+  private write({ key, kind, operations, observed }: SyncChange, { region, signal, session }: Attempt) {
+    const { entity } = this;
+    const content = [entity.type, entity.id, kind, operations, observed];
+    const mutationId = RequestIds.of({ key, person: this.request.person, content })?.idOf('live') ?? key;
+    const options = { mutationId, session, maxWaitMillis, signal };
+    if (kind === 'delete') return region.remove(entity, options);
+    const version = observed && encodeVersion(new Map(Object.entries(observed)));
+    return region.change(entity, { operations, observed: version }, options);
+  }
+}
+
+function covers(seen: Seen, other: Seen): boolean {
+  return Object.entries(other).every(([actor, seq]) => (seen[actor] ?? 0) >= seq);
+}
+
+function isTextUpdate({ kind, operations }: SyncChange, fields: FieldDescriptions): boolean {
+  return (
+    kind === 'update' &&
+    operations.every(({ field, op }) => op === 'update' && policyOf(fields, field) === 'text')
+  );
+}
+
+function refusal(code: string, reason: string | undefined): Refusal | undefined {
+  return reason === undefined ? undefined : { refused: reason, code };
+}
+
+/** `tries`: another region may have stored the change, so "not stored" would be wrong. */
+function afterUnansweredAttempt(outcome: SyncOutcome): SyncOutcome {
+  if ('refused' in outcome) return { ...outcome, isUndecided: true };
+  return 'lacks' in outcome ? { failed: 'not_caught_up' } : outcome;
+}
+
+function unavailable(cause?: AtollError): LiveError {
+  return new LiveError('unavailable', 'The data store cannot be used now. Send the request again.', {
+    cause,
+  });
+}
+
+/** A text is sent as its difference, with a hash in place of the string. */
+function resultOf({ value, seen, conflicts, stalenessMs, texts }: ListedEntity) {
+  if (texts === undefined) return { value, seen, conflicts, stalenessMs };
+  const hashed: SyncResult['texts'] = Object.fromEntries(
+    Object.entries(texts).map(([name, text]) => [
+      name,
+      { ...text, hash: hashOfText(String(value?.[name] ?? '')) },
+    ]),
+  );
+  const others =
+    value && Object.fromEntries(Object.entries(value).filter(([name]) => !Object.hasOwn(texts, name)));
+  return { value: others, seen, conflicts, stalenessMs, texts: hashed };
+}

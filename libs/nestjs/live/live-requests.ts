@@ -1,0 +1,108 @@
+/** Checks the bodies of both routes. A mistake in one entity, change or query is found later, and ends only that one. */
+import { z } from 'zod';
+import { jsonDepthMax, operationsMax, pageSizeMax } from '@atoll/api/limits.js';
+import { entityId, queryRequest } from '@atoll/api/requests.js';
+import {
+  syncChangesMax,
+  watchedMax,
+  type ListQuery,
+  type SyncChange,
+  type SyncRequest,
+  type WatchRequest,
+} from '@atoll/client/internal';
+import { LiveError } from './live-error.js';
+
+const seen = z.record(z.string(), z.int().positive());
+const entity = { type: z.string(), id: z.string() };
+
+const syncRequest = z.object({
+  person: z.string(),
+  ...entity,
+  after: seen,
+  changes: z
+    .array(
+      z.object({
+        key: z.string(),
+        kind: z.enum(['update', 'delete']),
+        operations: z.array(z.unknown()),
+        observed: seen.optional(),
+      }),
+    )
+    .max(syncChangesMax),
+  texts: z.record(z.string(), z.base64()).optional(),
+});
+
+const watchRequest = z
+  .object({
+    person: z.string(),
+    entities: z.array(z.object(entity)),
+    queries: z.array(z.looseObject({ type: z.string() })).default([]),
+  })
+  .refine(
+    ({ entities, queries }) => entities.length + queries.length <= watchedMax,
+    `a stream has at most ${watchedMax} entities and queries`,
+  );
+
+const listQuery = queryRequest
+  .pick({ index: true, where: true, range: true, order: true })
+  .extend({ type: z.string(), limit: z.int().min(1).max(pageSizeMax).optional() });
+
+const operations = z.object({
+  operations: z
+    .array(z.looseObject({ field: z.string(), op: z.string() }))
+    .min(1)
+    .max(operationsMax),
+});
+
+/** @throws LiveError `invalid_request`; `unauthenticated` if the body names another person */
+export const readSyncRequest = (body: unknown, person: string): SyncRequest =>
+  read(syncRequest, body, person) as SyncRequest;
+
+/** @throws as `readSyncRequest` */
+export const readWatchRequest = (body: unknown, person: string): Required<WatchRequest> =>
+  read(watchRequest, body, person) as Required<WatchRequest>;
+
+function read(schema: z.ZodType<{ readonly person: string }>, body: unknown, person: string): unknown {
+  const { data, error } = schema.safeParse(body);
+  if (error) throw new LiveError('invalid_request', describe(error));
+  if (data.person !== person)
+    throw new LiveError(
+      'unauthenticated',
+      'The page belongs to another person than the one who is signed in.',
+    );
+  return data;
+}
+
+export function whyInvalidId(id: string): string | undefined {
+  const { error } = entityId.safeParse(id);
+  return error && `id: ${describe(error)}`;
+}
+
+export function whyInvalidChange(change: SyncChange): string | undefined {
+  if (change.kind === 'delete')
+    return change.operations.length === 0 ? undefined : 'A delete has no operations.';
+  const { error } = operations.safeParse(change);
+  return error ? describe(error) : whyInvalidJson(change.operations);
+}
+
+export function whyInvalidQuery(query: ListQuery): string | undefined {
+  const { error } = listQuery.safeParse(query);
+  return error ? describe(error) : whyInvalidJson(query);
+}
+
+/** A rule must see what the region gets: JSON writes the number 1e999 as `null`. Deeper values would overflow the stack. */
+function whyInvalidJson(json: unknown, depth = 1): string | undefined {
+  if (typeof json === 'number' && !Number.isFinite(json)) return 'A number is out of range.';
+  if (typeof json !== 'object' || json === null) return undefined;
+  if (depth > jsonDepthMax) return `JSON may nest ${jsonDepthMax} levels deep.`;
+  if (Object.hasOwn(json, '__proto__')) return 'The key __proto__ is not allowed.';
+  for (const member of Object.values(json)) {
+    const reason = whyInvalidJson(member, depth + 1);
+    if (reason !== undefined) return reason;
+  }
+  return undefined;
+}
+
+function describe({ issues: [issue] }: z.ZodError): string {
+  return [issue?.path.join('.'), issue?.message].filter(Boolean).join(': ');
+}

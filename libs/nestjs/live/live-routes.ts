@@ -1,0 +1,132 @@
+import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { Inject, Injectable, Logger, type BeforeApplicationShutdown } from '@nestjs/common';
+import { HttpAdapterHost } from '@nestjs/core';
+import type { AtollClient } from '@atoll/client';
+import { systemClock } from '@atoll/client/internal';
+import { ATOLL_CLIENT, ATOLL_OPTIONS } from '../inject-atoll.js';
+import type { RequestOptions } from '../request-session.js';
+import { LiveError } from './live-error.js';
+import type { Caller } from './live-rules.js';
+import { LiveService } from './live-service.js';
+import type { WatchStream } from './watch-stream.js';
+
+/** Of Express or Fastify. */
+export interface LiveRequest {
+  readonly headers: IncomingHttpHeaders;
+  readonly body?: unknown;
+}
+
+/** The response of Express is that of Node. Fastify wraps it. */
+export interface LiveResponse {
+  readonly raw?: ServerResponse;
+  getHeaders(): OutgoingHttpHeaders;
+  hijack?(): unknown;
+}
+
+const streamHeaders = {
+  'content-type': 'text/event-stream',
+  // Neither compression nor nginx may hold events back.
+  'cache-control': 'no-store, no-transform',
+  'x-accel-buffering': 'no',
+};
+/** A reader that has not taken the end of its stream after this time loses its connection. */
+const endMillisMax = 1_000;
+
+/**
+ * Connects the `LiveService` of the process to HTTP. It writes the responses itself: interceptors of the application must not
+ * change them, and `@Sse` can neither end a request with a status in every version of Nest, nor drop a reader that has stalled.
+ */
+@Injectable()
+export class LiveRoutes implements BeforeApplicationShutdown {
+  private readonly logger = new Logger('Atoll');
+  private readonly sending = new Set<Promise<void>>();
+  private started: LiveService | undefined;
+
+  constructor(
+    @Inject(ATOLL_CLIENT) private readonly atoll: AtollClient,
+    @Inject(ATOLL_OPTIONS) private readonly options: RequestOptions,
+    @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
+  ) {}
+
+  async sync(rules: object, request: LiveRequest, response: LiveResponse): Promise<void> {
+    try {
+      const body = await this.service.sync(this.callerOf(rules, request), request.body);
+      this.host.httpAdapter.reply(response, body, 200);
+    } catch (error) {
+      this.replyWithError(response, error);
+    }
+  }
+
+  async watch(rules: object, request: LiveRequest, response: LiveResponse): Promise<void> {
+    try {
+      const sent = send(await this.service.watch(this.callerOf(rules, request), request.body), response);
+      this.sending.add(sent);
+      await sent.finally(() => this.sending.delete(sent));
+    } catch (error) {
+      this.replyWithError(response, error);
+    }
+  }
+
+  /** The server would wait for the streams. */
+  async beforeApplicationShutdown(): Promise<void> {
+    this.started?.close();
+    await Promise.allSettled(this.sending);
+  }
+
+  /** Created on demand: the tests of an application without pages may replace the client with any object. */
+  private get service(): LiveService {
+    const report = (error: unknown): void => this.report(error);
+    return (this.started ??= new LiveService({ atoll: this.atoll, report }));
+  }
+
+  private callerOf(rules: object, request: LiveRequest): Caller {
+    // A form of another site can send other types, with the cookies of the person.
+    if (!/^application\/json\s*(;|$)/i.test(request.headers['content-type'] ?? ''))
+      throw new LiveError('invalid_request', 'The body must have the type application/json.');
+    const person: unknown = this.options.person(request);
+    if ((typeof person !== 'string' && typeof person !== 'number') || person === '')
+      throw new LiveError('unauthenticated', 'Nobody is signed in.');
+    return { rules, person: String(person), request };
+  }
+
+  private replyWithError(response: LiveResponse, error: unknown): void {
+    if (!(error instanceof LiveError)) throw error;
+    if (error.cause !== undefined) this.report(error);
+    const { status, code, message: detail } = error;
+    const { httpAdapter } = this.host;
+    httpAdapter.setHeader(response, 'Content-Type', 'application/problem+json');
+    httpAdapter.reply(response, { status, code, detail, retryable: status >= 429 }, status);
+  }
+
+  private report(reported: unknown): void {
+    const error = reported instanceof LiveError ? reported.cause : reported;
+    this.logger.error(
+      `a request of a page has failed: ${String(error)}`,
+      (error as Error | undefined)?.stack,
+    );
+  }
+}
+
+/** Takes the next event when the connection has room for it. Resolves when the response has ended. */
+async function send(stream: WatchStream, wrapper: LiveResponse): Promise<void> {
+  const response = wrapper.raw ?? (wrapper as ServerResponse);
+  // The page may have left while guards and rules ran.
+  if (response.destroyed) return stream.end();
+  const closed = new Promise((resolve) => response.once('close', resolve));
+  let resume = (): void => undefined;
+  response.on('drain', () => resume());
+  wrapper.hijack?.();
+  response.writeHead(200, { ...wrapper.getHeaders(), ...streamHeaders });
+  stream.onEnd(() => {
+    response.end();
+    void closed.then(systemClock.after(endMillisMax, () => response.destroy()));
+  });
+  void closed.then(() => {
+    stream.end();
+    resume();
+  });
+  for await (const event of stream)
+    if (!response.writableEnded && !response.write(`data: ${JSON.stringify(event)}\n\n`))
+      await new Promise<void>((resolve) => (resume = resolve));
+  await closed;
+}

@@ -1,0 +1,91 @@
+import type { EntityRef, FieldOperation } from '@atoll/api/types.js';
+import type { ListQuery } from '@atoll/client/internal';
+import type { Atoll, EntityOperation, IndexName, IndexWhere } from '@atoll/schema';
+import { LiveError } from './live-error.js';
+
+/** Only `true` allows. A string is the reason that the person sees. */
+type Verdict = boolean | string | undefined;
+type Rule<Input> = (input: Sender & Input) => Verdict | Promise<Verdict>;
+
+interface Sender {
+  /** What the option `person` of `AtollModule` returns, as a string. */
+  readonly person: string;
+  /** The HTTP request, with what the guards have added to it. */
+  // Only the application knows the type of its requests.
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  readonly request?: any;
+}
+
+interface TypeRules<Operation, Query> {
+  /** Allows the person to see all fields of the entity, and when it changes. */
+  readonly read?: Rule<{ readonly id: string }>;
+  /** Asked for each operation, after `read`. The field exists; the region checks the other members afterwards. */
+  readonly change?: Rule<{ readonly id: string; readonly operation: Operation }>;
+  /** Asked after `read`. */
+  readonly delete?: Rule<{ readonly id: string }>;
+  /** Allows a list. It has only the rows that `read` allows. */
+  readonly query?: Rule<Query & Pick<ListQuery, 'range' | 'order' | 'limit'>>;
+}
+
+type QueryOf<E> = {
+  [I in IndexName<E>]: { readonly index: I; readonly where: IndexWhere<E, I> };
+}[IndexName<E>];
+
+type AnyTypeRules = TypeRules<FieldOperation, Required<Pick<ListQuery, 'index' | 'where'>>>;
+
+/** What pages may do, by entity type. A missing type or rule refuses. `D` is the type of the declaration. */
+export type LiveRules<D = unknown> =
+  D extends Atoll<infer E>
+    ? { readonly [T in keyof E]?: TypeRules<EntityOperation<E[T]>, QueryOf<E[T]>> }
+    : Readonly<Record<string, AnyTypeRules>>;
+
+/** The authenticated sender of a request, and the rules that apply to it. */
+export interface Caller extends Sender {
+  /** `LiveRules` of any declaration. */
+  readonly rules: object;
+}
+
+export const noReadAccess = 'You may not see this.';
+
+/**
+ * Asks the rules for one request. Each method returns the reason of a refusal, or `undefined` if the rule allows.
+ *
+ * @throws LiveError `unavailable` if a rule throws
+ */
+export class Access {
+  constructor(private readonly caller: Caller) {}
+
+  whyNotRead({ type, id }: EntityRef): Promise<string | undefined> {
+    return this.ask(type, noReadAccess, (rules, sender) => rules.read?.({ ...sender, id }));
+  }
+
+  whyNotChange({ type, id }: EntityRef, operation: FieldOperation): Promise<string | undefined> {
+    return this.ask(type, 'You may not make this change.', (rules, sender) =>
+      rules.change?.({ ...sender, id, operation }),
+    );
+  }
+
+  whyNotDelete({ type, id }: EntityRef): Promise<string | undefined> {
+    return this.ask(type, 'You may not delete this.', (rules, sender) => rules.delete?.({ ...sender, id }));
+  }
+
+  whyNotQuery({ type, where = {}, ...query }: ListQuery): Promise<string | undefined> {
+    return this.ask(type, noReadAccess, (rules, sender) => rules.query?.({ ...query, where, ...sender }));
+  }
+
+  private async ask(
+    type: string,
+    reasonDefault: string,
+    rule: (rules: AnyTypeRules, sender: Sender) => Verdict | Promise<Verdict>,
+  ): Promise<string | undefined> {
+    const { rules, person, request } = this.caller;
+    const ofType = Object.hasOwn(rules, type) ? (rules as LiveRules)[type] : undefined;
+    try {
+      const verdict = ofType && (await rule(ofType, { person, request }));
+      if (verdict === true) return undefined;
+      return typeof verdict === 'string' && verdict !== '' ? verdict : reasonDefault;
+    } catch (cause) {
+      throw new LiveError('unavailable', `A rule of ${type} has failed. Send the request again.`, { cause });
+    }
+  }
+}

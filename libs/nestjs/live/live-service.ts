@@ -1,0 +1,68 @@
+import type { AtollClient } from '@atoll/client';
+import { contextOf, type Clock, type SyncResponse } from '@atoll/client/internal';
+import { EntitySync } from './entity-sync.js';
+import type { LiveContext } from './live-context.js';
+import { LiveError } from './live-error.js';
+import { readSyncRequest, readWatchRequest } from './live-requests.js';
+import { Access, type Caller } from './live-rules.js';
+import { RegionFacts } from './region-facts.js';
+import { WatchStream } from './watch-stream.js';
+import { WatchedTypes } from './watched-types.js';
+
+const streamsPerPersonMax = 16;
+
+interface LiveServiceOptions extends Pick<LiveContext, 'report'> {
+  /** An `AtollClient` of any declaration. */
+  readonly atoll: object;
+  /** Default: that of the client. */
+  readonly clock?: Clock;
+}
+
+/** Answers the requests of pages, without HTTP. A process has one. It stores nothing, so any process can answer any request. */
+export class LiveService {
+  private readonly context: LiveContext;
+  private readonly types: WatchedTypes;
+  private readonly streams = new Map<string, Set<WatchStream>>();
+  private isClosed = false;
+
+  constructor({ atoll, report, ...options }: LiveServiceOptions) {
+    const { failover, feeds } = contextOf(atoll);
+    const { clock = failover.clock } = options;
+    this.context = { atoll: atoll as AtollClient, failover, facts: new RegionFacts(clock), clock, report };
+    this.types = new WatchedTypes(feeds);
+  }
+
+  /** @param body a `SyncRequest`, not checked yet @throws LiveError */
+  async sync(caller: Caller, body: unknown): Promise<SyncResponse> {
+    return new EntitySync(this.context, new Access(caller), readSyncRequest(body, caller.person)).run();
+  }
+
+  /** @param body a `WatchRequest`, not checked yet @throws LiveError */
+  async watch(caller: Caller, body: unknown): Promise<WatchStream> {
+    const { person } = caller;
+    const request = readWatchRequest(body, person);
+    if (this.isClosed) throw new LiveError('unavailable', 'The service is stopping. Send the request again.');
+    const ofPerson = this.streams.get(person) ?? new Set();
+    if (ofPerson.size >= streamsPerPersonMax)
+      throw new LiveError('overloaded', `A person can have ${streamsPerPersonMax} streams. Close some tabs.`);
+    const stream = new WatchStream(this.context, this.types, new Access(caller));
+    this.streams.set(person, ofPerson.add(stream));
+    stream.onEnd(() => {
+      ofPerson.delete(stream);
+      if (ofPerson.size === 0) this.streams.delete(person);
+    });
+    try {
+      await stream.start(request);
+      return stream;
+    } catch (error) {
+      stream.end();
+      throw error;
+    }
+  }
+
+  /** Ends all streams, and refuses new ones. */
+  close(): void {
+    this.isClosed = true;
+    for (const ofPerson of this.streams.values()) for (const stream of ofPerson) stream.end();
+  }
+}

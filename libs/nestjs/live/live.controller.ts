@@ -1,0 +1,24 @@
+import { Inject, Post, Req, Res } from '@nestjs/common';
+import { LiveRoutes, type LiveRequest, type LiveResponse } from './live-routes.js';
+import type { LiveRules } from './live-rules.js';
+
+/**
+ * The two routes that `@atoll/client/live` uses. Extend it, add `@Controller('live')` and your guards, and define `rules`. `D` is
+ * the type of the declaration. See docs/reference/live.md.
+ */
+export abstract class LiveController<D = unknown> {
+  abstract readonly rules: LiveRules<D>;
+
+  /** A property, so that a subclass can have a constructor of its own. */
+  @Inject(LiveRoutes) private readonly liveRoutes!: LiveRoutes;
+
+  @Post('sync')
+  sync(@Req() request: LiveRequest, @Res() response: LiveResponse): Promise<void> {
+    return this.liveRoutes.sync(this.rules, request, response);
+  }
+
+  @Post('watch')
+  watch(@Req() request: LiveRequest, @Res() response: LiveResponse): Promise<void> {
+    return this.liveRoutes.watch(this.rules, request, response);
+  }
+}
