@@ -126,6 +126,7 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
   vote: { kind: 'vote', ...counters, proposal: 'eu~1:0:1', holder: 'ap~1', isHolderLost: false },
   withdraw: { kind: 'withdraw', ...counters, proposal: 'eu~1:0:1' },
   revoke: { kind: 'revoke', ...counters, holder: 'ap~1' },
+  drain: { kind: 'drain', ...counters, to: 'eu' },
   move: { kind: 'move', shard: 0, type: 'payment', to: 'strong', phase: 0, isAbort: false, mayForward: true },
   mode: { kind: 'mode', shard: 0, type: 'payment' },
   command: {
@@ -195,6 +196,7 @@ const responses: { readonly [Kind in Response['kind']]: Extract<Response, { read
   status: { kind: 'status', promised: epoch, decided: epoch, leader: 'eu' },
   mode: { kind: 'mode', mode: 'strong', phase: 0, closed: ['eu'] },
   revoked: { kind: 'revoked', isRevoked: false },
+  drained: { kind: 'drained', isDrained: false },
   event: { kind: 'event', ...dot },
   outcome: {
     kind: 'outcome',

@@ -294,7 +294,7 @@ function describeCheck(region: string, state: RegionState): string {
     check.isTopicRead && check.heartbeat !== undefined
       ? 'has no recent heartbeat of this database'
       : 'does not respond';
-  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent or have stopped: ${check.silent.join(', ')}. It continues when they respond.`;
+  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent or have stopped: ${check.silent.join(', ')}. It continues when they respond. If they run, ATOLL_PEERS must have their admin addresses, which also lead to processes that are not ready.`;
   const join = `atoll region join ${region}`;
   const remove = 'remove them (atoll region remove)';
   if (check.isFirst) return `${waits} If they are lost for good, ${remove}, and run: ${join}`;

@@ -34,7 +34,6 @@ export interface AntiEntropyParts {
   readonly missing: MissingRanges;
   readonly peerTracker: PeerTracker;
   readonly lostCommits: OwnStreamCheck;
-  /** Heartbeats are relayed to the owners of the shards that they report. */
   readonly owners: ShardOwners;
 }
 
@@ -132,6 +131,7 @@ export class AntiEntropy {
 
   /** A heartbeat or cursors that another process of this region relayed. */
   receiveRelayed(heartbeat: Heartbeat): void {
+    if (this.isFromEarlierDatabase(heartbeat)) return;
     if (heartbeat.number !== requestedNumber) return this.accept(heartbeat);
     this.parts.peerTracker.noteActor(heartbeat);
     this.process(heartbeat);
@@ -155,9 +155,14 @@ export class AntiEntropy {
       echoes: [],
       typeHashes: new Map(),
     };
-    if (!state) return this.relay({ ...heartbeat, shards: [report] });
-    this.processShard(state, heartbeat, report);
-    this.parts.missing.request(shard);
+    if (state) {
+      this.processShard(state, heartbeat, report);
+      return this.parts.missing.request(shard);
+    }
+    const { localProcesses, processId } = this.context;
+    const owner = this.parts.owners.ownerOf(shard);
+    if (owner && owner.address !== '' && owner.owner !== processId)
+      localProcesses.relayHeartbeat(owner.address, { ...heartbeat, shards: [report] });
   }
 
   /** Fetches everything of a shard that `region` stores and this region lacks. */
@@ -206,7 +211,9 @@ export class AntiEntropy {
       return;
     }
     this.accept(heartbeat);
-    this.relay(heartbeat);
+    // A balancer brings it to one process. Each needs all of it: for staleness, for its echo, and to know that the region runs.
+    for (const address of this.parts.owners.siblings)
+      this.context.localProcesses.relayHeartbeat(address, heartbeat);
   }
 
   /** Uses a heartbeat, unless its region runs an incompatible version. */
@@ -259,21 +266,6 @@ export class AntiEntropy {
     this.parts.peerTracker.report(state, heartbeat, report);
     const ownActor = this.context.identity.actor;
     this.parts.lostCommits.reported(heartbeat.region, state, seqOf(report.stored, ownActor));
-  }
-
-  /** Relays the reports of shards that other processes of this region own. */
-  private relay(heartbeat: Heartbeat): void {
-    const byAddress = new Map<string, ShardHeartbeat[]>();
-    for (const report of heartbeat.shards) {
-      const owner = this.parts.owners.ownerOf(report.shard);
-      if (!owner || owner.address === '' || this.parts.workQueue.stateOf(report.shard)) continue;
-      if (owner.owner === this.context.processId) continue;
-      const reports = byAddress.get(owner.address) ?? [];
-      reports.push(report);
-      byAddress.set(owner.address, reports);
-    }
-    for (const [address, shards] of byAddress)
-      this.context.localProcesses.relayHeartbeat(address, { ...heartbeat, shards });
   }
 
   /** A region stores the stream up to `upTo`. */

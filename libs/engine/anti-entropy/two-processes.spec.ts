@@ -1,7 +1,7 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter } from '@atoll/core/crdt/policies.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 import type { ReadOptions } from '../ports/service.js';
 
 const stock: EntityType = {
@@ -92,3 +92,57 @@ describe.each(['owner', 'other'] as const)(
     });
   },
 );
+
+describe('a process that the other regions do not reach', () => {
+  /** It is `us#2`. `ids` has an entity of each shard. */
+  async function harness(shards: number) {
+    const world = await MemoryWorld.started({
+      regions: ['eu', 'us'],
+      types: new Map([
+        ...likes,
+        ['stock', { ...stock, fields: new Map([['units', { policy: boundedCounter({ min: 0 }) }]]) }],
+      ]),
+      shards,
+      regionsWithTwoProcesses: ['us'],
+    });
+    await world.clock.advance(10_000);
+    const idsOf = (type: string): readonly string[] => [
+      ...new Map(Array.from({ length: 50 }, (_, id) => [world.shardOf(type, `${id}`), `${id}`])).values(),
+    ];
+    return { world, hidden: world.region('us#2'), idsOf };
+  }
+
+  it.each([1, 2])('serves bounded reads of each of %i shards', async (shards) => {
+    const { world, hidden, idsOf } = await harness(shards);
+    const level = { kind: 'bounded', maxMillis: 2_000, otherwise: 'refuse' } as const;
+    for (const id of idsOf('likes'))
+      await expect(world.run(hidden.read({ type: 'likes', id }, { ...wait, level }))).resolves.toBeDefined();
+  });
+
+  it('receives the acks for its writes, without a request for cursors', async () => {
+    const { world, hidden, idsOf } = await harness(2);
+    const cursors = vi.spyOn(world.region('eu').handlers, 'cursors');
+    for (const id of idsOf('likes'))
+      await world.run(hidden.submit(world.incrementCommand('likes', id, 1), { ...wait, acks: 'all' }));
+    expect(cursors).not.toHaveBeenCalled();
+  });
+
+  it('removes no region that runs, also if it owns no shard', async () => {
+    const { world, hidden } = await harness(1);
+    await expect(world.run(hidden.removeRegion('eu', true, 1_000))).rejects.toThrow(/runs/);
+  });
+
+  it('drains the escrow that the region has received, in the shards of all processes', async () => {
+    const { world, hidden, idsOf } = await harness(2);
+    for (const id of idsOf('stock')) {
+      const operations = [{ field: 'units', op: 'increment', by: 50 }];
+      await world.run(
+        world.region('eu').submit({ entity: { type: 'stock', id }, kind: 'update', operations }, wait),
+      );
+    }
+    await world.clock.advance(5_000);
+    const { counters } = await world.run(hidden.drainEscrow('eu', true));
+    expect(counters).toMatchObject([{ done: true }, { done: true }]);
+    expect(await world.run(hidden.drainEscrow('eu', false))).toMatchObject({ found: 0 });
+  });
+});

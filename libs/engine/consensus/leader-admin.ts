@@ -28,6 +28,8 @@ export class LeaderAdmin {
   async handover(shard: number, to: string, force: boolean): Promise<Handover> {
     const { log } = this.context;
     const { memberships } = this.parts;
+    // Another process may have just added the member.
+    if (!mayLead(memberships.latest, to)) await memberships.refresh();
     if (!mayLead(memberships.latest, to))
       throw new OperatingError('invalid_request', `'${to}' is not a member that may lead shards`);
     if (!Number.isInteger(shard) || shard < 0 || shard >= log.identity.shards)

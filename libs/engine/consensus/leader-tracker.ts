@@ -16,7 +16,6 @@ import type { CommitHealth } from '../executor/commit-health.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
-import { PeerUnavailable } from '../ports/peers.js';
 import type { KnownMemberships } from './known-memberships.js';
 import { decodeNotification, encodeNotification, type Notification } from '../protocol/messages.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
@@ -342,11 +341,7 @@ export class LeaderTracker {
     const addresses = new Set(shards.map((shard) => owners.ownerOf(shard)?.address ?? ''));
     for (const address of addresses) {
       if (address === '' || address === this.context.address) continue;
-      processRequests
-        .notify(address, { kind: 'notification', region, notification })
-        .catch((error: unknown) => {
-          if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
-        });
+      processRequests.notify(address, { kind: 'notification', region, notification });
     }
   }
 

@@ -76,7 +76,7 @@ export function buildEscrow(
     transfers,
     expiry,
     decider: new CommandDecider(context, { workQueue, transfers, revocation, leasedWrites }),
-    handlers: escrowHandlers(revocation),
+    handlers: escrowHandlers(revocation, transfers),
     runnable,
   };
 }

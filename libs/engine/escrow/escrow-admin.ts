@@ -1,33 +1,24 @@
-import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
-import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { usableBalanceOf, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { sleep } from '../ports/clock.js';
 import type { EntityRow } from '../ports/entity-row.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { FieldOperation, EscrowHolding, EscrowOperationResult } from '../ports/service.js';
+import type { EscrowHolding, EscrowOperationResult } from '../ports/service.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import { escrowFields, escrowOfRegion, isRevocable } from '../shard/escrow-fields.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
-import type { OwnCommands } from '../runtime/own-commands.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { storedActorsOf } from '../shard/stored-actors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface EscrowAdminParts {
-  readonly stable: (shard: number) => VersionVector;
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
-  readonly ownCommands: Pick<OwnCommands, 'submit'>;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
 }
 
 /** The escrow that a region has in the counters of one entity. */
 interface FoundEscrow {
   readonly row: EntityRow;
-  readonly type: EntityType;
-  readonly state: EntityState;
   readonly holding: EscrowHolding;
 }
 
@@ -35,7 +26,6 @@ const pageRows = 500;
 /** Entities per request. The operator repeats the request while some are left. */
 const entitiesMax = 200;
 const workers = 8;
-const ownCommandMillisMax = 2_000;
 /** After this time the request returns, and the work continues. A revocation with a lease takes longer. */
 const waitMillisMax = 5_000;
 
@@ -50,14 +40,9 @@ export class EscrowAdmin {
   async drain(to: string, execute: boolean): Promise<EscrowOperationResult> {
     if (!this.isOther(to)) throw notAnotherRegion(to);
     const own = await this.findEscrow(this.context.log.identity.region);
-    return this.forEach(own, { execute, message: 'escrow drained' }, async ({ row, type, state }) => {
-      const operations = this.transferOperations(type, state, row.shard, to);
-      if (operations.length === 0) return false;
-      await this.parts.ownCommands.submit(
-        { entity: row.entity, kind: 'update', operations },
-        ownCommandMillisMax,
-      );
-      return true;
+    return this.forEach(own, { execute, message: 'escrow drained' }, async ({ row: { entity, shard } }) => {
+      const response = await this.parts.router.sendToOwner({ kind: 'drain', shard, ...entity, to });
+      return response.kind === 'drained' && response.isDrained;
     });
   }
 
@@ -129,32 +114,6 @@ export class EscrowAdmin {
     return { isExecuted: execute, found: found.length, counters };
   }
 
-  private transferOperations(
-    type: EntityType,
-    state: EntityState,
-    shard: number,
-    to: string,
-  ): readonly FieldOperation[] {
-    const { log } = this.context;
-    const { stable } = this.parts;
-    const isStable = (dot: Parameters<typeof includes>[1]): boolean => includes(stable(shard), dot);
-    const operations: FieldOperation[] = [];
-    for (const [field, { policy }] of type.fields) {
-      if (!isBoundedCounter(policy)) continue;
-      const escrow = (state.fields.get(field) ?? policy.initial()) as Escrow;
-      for (const side of ['spend', 'increment'] as const) {
-        const by = usableBalanceOf(escrow, policy.initialEscrow, {
-          region: log.identity.region,
-          side,
-          isStable,
-        });
-        const isUnlimited = side === 'increment' && policy.bounds.max === undefined;
-        if (by > 0 && !isUnlimited) operations.push({ field, op: 'transfer', to, by, of: side });
-      }
-    }
-    return operations;
-  }
-
   /** Finds the escrow of a region, as the state of this region shows it: all, or that of at least `enough` entities. */
   private async findEscrow(region: string, enough = Infinity): Promise<readonly FoundEscrow[]> {
     const { userTypes: types, log } = this.context;
@@ -176,7 +135,7 @@ export class EscrowAdmin {
 function escrowIn(type: EntityType, row: EntityRow, region: string): readonly FoundEscrow[] {
   const state = decodeStoredState(type, row.entity, row.state);
   const escrow = escrowOfRegion(type, state, region);
-  return escrow ? [{ row, type, state, holding: { entity: row.entity, region, ...escrow } }] : [];
+  return escrow ? [{ row, holding: { entity: row.entity, region, ...escrow } }] : [];
 }
 
 function notAnotherRegion(region: string): OperatingError {

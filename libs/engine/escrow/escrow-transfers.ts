@@ -296,6 +296,31 @@ export class EscrowTransfers {
     }
   }
 
+  /**
+   * Transfers all usable escrow of an entity to another region. Only the owner of the shard knows which transfers are stable.
+   *
+   * @returns false if none is usable
+   * @throws OperatingError
+   */
+  async drain(shard: number, entity: EntityRef, to: string): Promise<boolean> {
+    const { identity, userTypes } = this.context;
+    const state = await this.parts.entities.stateOf(entity);
+    const isStable = (dot: Dot): boolean => includes(this.parts.stable(shard), dot);
+    const operations: FieldOperation[] = [];
+    for (const [field, { policy }] of userTypes.get(entity.type)?.fields ?? []) {
+      if (!isBoundedCounter(policy)) continue;
+      const escrow = (state.fields.get(field) ?? policy.initial()) as Escrow;
+      for (const side of ['spend', 'increment'] as const) {
+        const by = usableBalanceOf(escrow, policy.initialEscrow, { region: identity.region, side, isStable });
+        const isUnlimited = side === 'increment' && policy.bounds.max === undefined;
+        if (by > 0 && !isUnlimited) operations.push({ field, op: 'transfer', to, by, of: side });
+      }
+    }
+    if (operations.length === 0) return false;
+    await this.parts.ownCommands.submit({ entity, kind: 'update', operations }, ownCommandMillisMax);
+    return true;
+  }
+
   /** @returns `undefined` at the limit */
   private shortageOf(wanted: WantedEscrow): Shortage | undefined {
     const key = wantedKey(wanted);

@@ -50,7 +50,7 @@ export function buildExecutor(
     readonly onDatabaseChange: (change: DatabaseChange) => void;
   },
   listener: ShardListener,
-): Runnable {
+): Runnable & Pick<Ownership, 'leave'> {
   const loader = new BatchLoader(context, {
     cache,
     bufferedEvents,
@@ -81,6 +81,7 @@ export function buildExecutor(
     onDatabaseChange,
   });
   return {
+    leave: () => ownership.leave(),
     async start() {
       horizon.raise(await context.log.mutationHorizonMillis());
       await clockGuard.start();
@@ -92,8 +93,7 @@ export function buildExecutor(
       await clockGuard.stop();
       // Before the executor forgets its shards: `Ownership` would take them over again.
       await ownership.stop();
-      const owned = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
-      const leases = owned.map(({ shard, fence }) => ({ shard, ownerEpoch: fence.ownerEpoch }));
+      const leases = ownership.leasesOf(workQueue.owned());
       await executor.stop();
       await commitHealth.stop();
       // After the last commit, and before the next owner reads them.

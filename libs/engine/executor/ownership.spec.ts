@@ -1,5 +1,7 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
+import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { timingDefault } from '../ports/limits.js';
 
 it('a process that starts after another one has stopped takes over all shards during its start', async () => {
   const world = await MemoryWorld.started({ regions: ['eu'], shards: 4 });
@@ -8,4 +10,87 @@ it('a process that starts after another one has stopped takes over all shards du
   const next = world.region('eu#2');
   expect(world.telemetry.get('eu#2')?.counts.get('shards_taken_over_total')).toBe(4);
   expect(await world.run(next.whyNotReady())).toBeUndefined();
+});
+
+describe('with several processes', () => {
+  async function started() {
+    const world = await MemoryWorld.started({ regions: ['eu'], shards: 4 });
+    const owners = async (): Promise<readonly string[]> =>
+      (await world.run(world.region('eu').owners())).map(({ owner, leaseRemainingMillis }) =>
+        leaseRemainingMillis > 0 ? owner : 'none',
+      );
+    expect(await world.run(world.region('eu').whyNotReady())).toBeUndefined();
+    return { world, owners };
+  }
+
+  /** A process that has renewed its leases, and is then killed. */
+  async function leaveLeases(world: MemoryWorld): Promise<void> {
+    const log = new MemoryEventLog(world.databases.get('eu')!);
+    const killed = { id: 'killed', address: 'eu:2' };
+    for (let shard = 0; shard < 4; shard += 1)
+      await world.run(log.takeOver(shard, killed, timingDefault.leaseMillis));
+  }
+
+  it('a process stays ready while shards move to another one', async () => {
+    const { world, owners } = await started();
+    await world.clock.advance(100);
+    await world.start('eu', 2);
+    const seen = new Set<string>();
+    while (!seen.has('eu-2')) {
+      for (const owner of await owners()) seen.add(owner);
+      expect(await world.run(world.region('eu').whyNotReady())).toBeUndefined();
+      await world.clock.advance(10);
+    }
+    expect(seen).toContain('none');
+  });
+
+  it('a process is not ready when a live process leaves its share without an owner', async () => {
+    const { world } = await started();
+    const log = new MemoryEventLog(world.databases.get('eu')!);
+    for (let second = 0; second < 10; second += 1) {
+      await world.run(log.renew({ id: 'stuck', address: 'eu:2' }, [], timingDefault.leaseMillis));
+      await world.clock.advance(1_000);
+    }
+    expect((await world.run(world.region('eu').whyNotReady()))?.message).toMatch(/2 of 4 shards/);
+  });
+
+  it('a process is not ready on the leases of the killed one that it replaces', async () => {
+    const { world } = await started();
+    await world.run(world.region('eu').stop());
+    await leaveLeases(world);
+    await world.clock.advance(1_000);
+    await world.start('eu', 2);
+    expect((await world.run(world.region('eu#2').whyNotReady()))?.message).toMatch(/4 of 4 shards/);
+    await world.clock.advance(timingDefault.leaseMillis);
+    expect(await world.run(world.region('eu#2').whyNotReady())).toBeUndefined();
+  });
+
+  it('two processes with one address are reported', async () => {
+    const { world } = await started();
+    await world.clock.advance(1_000);
+    const log = new MemoryEventLog(world.databases.get('eu')!);
+    await world.run(log.renew({ id: 'twin', address: 'eu:1' }, [], timingDefault.leaseMillis));
+    await world.clock.advance(1_000);
+    const problems = () => world.telemetry.get('eu')?.problems();
+    expect(problems()).toMatchObject([{ remedy: expect.stringContaining('ATOLL_ADVERTISE') as string }]);
+    await world.clock.advance(timingDefault.leaseMillis);
+    expect(problems()).toEqual([]);
+  });
+
+  it.each([
+    ['one leaves, the other takes its shards', ['eu']],
+    ['both leave, one keeps all shards', ['eu', 'eu#2']],
+  ])('when %s, and both execute commands', async (_case, leaving) => {
+    const { world, owners } = await started();
+    await world.start('eu', 2);
+    await world.clock.advance(5_000);
+    for (const name of leaving) await world.run(world.region(name).leave());
+    for (const name of ['eu', 'eu#2'])
+      for (const id of 'abcdefgh')
+        await world.run(
+          world.region(name).submit(world.incrementCommand('likes', id, 1), { maxWaitMillis: 2_000 }),
+        );
+    await world.clock.advance(5_000);
+    expect(new Set(await owners())).toEqual(new Set(['eu-2']));
+  });
 });

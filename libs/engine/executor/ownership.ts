@@ -1,6 +1,8 @@
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { typeMovesEntity, shardEntity } from '@atoll/core/consensus/records.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
+import type { DeploymentProblem } from '../ports/deployment-problems.js';
+import type { ProcessRow } from '../ports/event-log.js';
 import { planOwnership } from './plan-ownership.js';
 import { generationSize, KnownMutations, type MutationHorizon } from '../shard/known-mutations.js';
 import type { WorkQueue } from './work-queue.js';
@@ -39,11 +41,16 @@ export interface OwnershipParts {
 export class Ownership {
   private running: Promise<void> | undefined;
   private stopping = false;
+  private readonly startedMillis: number;
+  /** Present after `leave`. Called after each round. */
+  private onLeft: (() => void) | undefined;
 
   constructor(
     private readonly context: RegionContext,
     private readonly parts: OwnershipParts,
-  ) {}
+  ) {
+    this.startedMillis = context.clock.monotonicMillis();
+  }
 
   private get process(): { readonly id: string; readonly address: string } {
     return { id: this.context.processId, address: this.context.address };
@@ -53,6 +60,18 @@ export class Ownership {
   async start(): Promise<void> {
     await this.updateLeases();
     this.running = this.run();
+  }
+
+  /**
+   * Releases all shards if another process lives, and takes over none. The last process of a region keeps them. Resolves after the
+   * first attempt.
+   */
+  leave(): Promise<void> {
+    if (!this.running || this.stopping) return Promise.resolve();
+    return new Promise((resolve) => {
+      this.onLeft = resolve;
+      this.parts.owners.refresh();
+    });
   }
 
   /** Takes over no more shards and renews no more leases. */
@@ -88,8 +107,11 @@ export class Ownership {
   private async run(): Promise<void> {
     while (!this.stopping) {
       await this.parts.owners.outdated.wait(this.context.clock, this.context.timing.renewMillis);
+      const { onLeft } = this;
       if (!this.stopping) await this.updateLeases();
+      onLeft?.();
     }
+    this.onLeft?.();
   }
 
   private async updateLeases(): Promise<void> {
@@ -100,6 +122,7 @@ export class Ownership {
       // An unchecked database counts nothing, and its number must not pass for one that this process has seen before.
       if (counted.isServerChecked)
         this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
+      if (this.onLeft && (await this.releaseToOthers())) return;
       await this.renew();
       // The state of a shard that this process owns is in its memory. That of any other shard may lack commits.
       const hasFree = await this.rebalance(counted.isServerChecked);
@@ -109,6 +132,30 @@ export class Ownership {
       if (!isStorageError(error)) throw error;
       this.context.telemetry.log('warn', 'shard leases could not be renewed', { reason: error.message });
     }
+  }
+
+  /** @returns false if no other process lives */
+  private async releaseToOthers(): Promise<boolean> {
+    const { log, clock } = this.context;
+    const { listener, owners, workQueue } = this.parts;
+    if ((await this.liveProcesses()).every(({ id }) => id === this.process.id)) return false;
+    const leases = this.leasesOf(workQueue.owned());
+    for (const { shard } of leases) listener.lost(shard);
+    await log.release(leases, this.process.id);
+    owners.update(await log.owners(), clock.monotonicMillis());
+    return true;
+  }
+
+  private async liveProcesses(): Promise<readonly ProcessRow[]> {
+    const { log, timing } = this.context;
+    return (await log.processes()).filter(({ ageMillis }) => ageMillis < timing.leaseMillis);
+  }
+
+  leasesOf(shards: readonly number[]): readonly { readonly shard: number; readonly ownerEpoch: number }[] {
+    return shards.flatMap((shard) => {
+      const state = this.parts.workQueue.stateOf(shard);
+      return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch }] : [];
+    });
   }
 
   private databaseReplaced(): void {
@@ -138,13 +185,14 @@ export class Ownership {
 
   /** @returns whether there are shards to take over */
   private async rebalance(mayTake: boolean): Promise<boolean> {
-    const { log, timing } = this.context;
+    const { log, clock } = this.context;
     const { workQueue } = this.parts;
-    const [owners, processes] = [await log.owners(), await log.processes()];
-    this.parts.owners.update(owners);
+    const [owners, processes] = [await log.owners(), await this.liveProcesses()];
+    this.parts.owners.update(owners, clock.monotonicMillis());
+    this.noteAddresses(processes);
     const plan = planOwnership({
       self: this.process.id,
-      liveProcesses: processes.filter(({ ageMillis }) => ageMillis < timing.leaseMillis).map(({ id }) => id),
+      liveProcesses: processes.map(({ id }) => id),
       claims: owners.map((owner) =>
         owner.owner === this.process.id && !workQueue.stateOf(owner.shard)
           ? { ...owner, leaseRemainingMillis: 0 }
@@ -152,14 +200,26 @@ export class Ownership {
       ),
     });
     if (mayTake) for (const shard of plan.take) await this.takeOver(shard);
-    const released = plan.release.flatMap((shard) => {
-      const state = workQueue.stateOf(shard);
-      return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch }] : [];
-    });
+    const released = this.leasesOf(plan.release);
     for (const { shard } of released) this.parts.listener.lost(shard);
     if (released.length > 0) await log.release(released);
-    if (plan.take.length > 0 || released.length > 0) this.parts.owners.update(await log.owners());
+    if (plan.take.length > 0 || released.length > 0)
+      this.parts.owners.update(await log.owners(), clock.monotonicMillis());
     return plan.take.length > 0;
+  }
+
+  private noteAddresses(live: readonly ProcessRow[]): void {
+    const { clock, telemetry } = this.context;
+    const { id, address } = this.process;
+    this.parts.owners.siblings = [...new Set(live.map((one) => one.address))].filter(
+      (one) => one !== address,
+    );
+    // A process that was killed before the start of this one may have had its address.
+    const runMillis = clock.monotonicMillis() - this.startedMillis;
+    const isShared = live.some(
+      (one) => one.id !== id && one.address === address && one.ageMillis < runMillis / 2,
+    );
+    telemetry.report('address', isShared ? [sharedAddress(address)] : []);
   }
 
   private async takeOver(shard: number): Promise<void> {
@@ -186,4 +246,13 @@ export class Ownership {
     const known = { leaseUntilMillis, termStarts, moves, mutations };
     this.parts.listener.acquired(createShardState(shard, image, known), image);
   }
+}
+
+function sharedAddress(address: string): DeploymentProblem {
+  return {
+    subject: 'processes',
+    severity: 'error',
+    problem: `Two processes of the region have the address ${address}, so commands do not reach the owner of their shard`,
+    remedy: 'Set ATOLL_ADVERTISE to the address of each process itself, not to that of a balancer',
+  };
 }

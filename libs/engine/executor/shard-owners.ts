@@ -10,6 +10,10 @@ export class ShardOwners {
   renewals = 0;
   /** Wakes `Ownership`, which reads the owners again. */
   readonly outdated = new Signal();
+  /** Addresses of the other live processes of the region. */
+  siblings: readonly string[] = [];
+  /** By shard without an owner: since when, in monotonic milliseconds. */
+  private vacantSince: ReadonlyMap<number, number> = new Map();
   private readonly changes: (() => void)[] = [];
 
   /** The owner may be another one by now. */
@@ -17,9 +21,16 @@ export class ShardOwners {
     return this.rows.get(shard);
   }
 
-  update(owners: readonly ShardOwner[]): void {
+  update(owners: readonly ShardOwner[], nowMillis: number): void {
+    const vacant = owners.filter(({ leaseRemainingMillis }) => leaseRemainingMillis <= 0);
+    this.vacantSince = new Map(vacant.map(({ shard }) => [shard, this.vacantSince.get(shard) ?? nowMillis]));
     this.rows = new Map(owners.map((owner) => [owner.shard, owner]));
     this.joinedCount = owners.filter(({ actors }) => actors.isJoined).length;
+  }
+
+  /** Whether a shard had no owner at any reading since this time. */
+  isVacantSince(shard: number, millis: number): boolean {
+    return (this.vacantSince.get(shard) ?? Infinity) <= millis;
   }
 
   /** Whether the region's database has joined in all shards (PROTOCOL §9). */

@@ -126,6 +126,14 @@ it('is refused while another region receives heartbeats of the earlier database'
   expect(await apply()).toMatchObject({ isApplied: true });
 });
 
+it('is not refused if two processes of another region remember different last heartbeats', async () => {
+  const { world, apply } = commanded({ us: receives(7) });
+  const responses = [receives(7), Object.assign(receives(8), { renewalsAgeMillis: 60_000 })];
+  let calls = 0;
+  Object.defineProperty(world.answers, 'us', { get: () => responses[calls++ % 2] });
+  expect(await apply()).toMatchObject({ isApplied: true });
+});
+
 it('is refused while processes run on this database', async () => {
   const { world, apply } = commanded({ us: {} });
   await expect(apply((second) => (world.state = { ...world.state, renewals: 7 + second }))).rejects.toThrow(

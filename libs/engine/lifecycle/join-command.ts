@@ -169,7 +169,7 @@ export class JoinCommand {
       responses.size > 0 && [...responses.values()].every((response) => hasRemoved(response, region));
     const silent = regions.find((region) => !responses.has(region) && !isRemoved(region));
     if (silent === undefined) return responses;
-    const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} is lost for good, run: atoll region remove ${silent}. If no region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
+    const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} runs, ATOLL_PEERS must have its admin address, which also leads to processes that are not ready. If ${silent} is lost for good, run: atoll region remove ${silent}. If no region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
     throw new OperatingError('unavailable', detail);
   }
 
@@ -270,7 +270,9 @@ export class JoinCommand {
   private async requireUnused(before: DatabaseResponses, ownRenewals: number): Promise<void> {
     const { clock, database, identity } = this.parts;
     await sleep(clock, watchedMillis);
-    for (const [region, { renewals }] of await this.askAll()) {
+    for (const [region, { renewals, renewalsAgeMillis = 0 }] of await this.askAll()) {
+      // The earlier response may be that of another process, which had missed the last heartbeats.
+      if (renewalsAgeMillis >= watchedMillis) continue;
       const earlier = before.get(region)?.renewals;
       if (renewals && (renewals.actor !== earlier?.actor || renewals.count > earlier.count)) {
         const detail = `region '${region}' receives heartbeats of ${renewals.actor}: the earlier database of ${identity.region} is in use. Switch its server off first`;

@@ -14,7 +14,7 @@ import type { Successions } from './successions.js';
 export interface LifecycleHandlersParts {
   readonly successions: Pick<Successions, 'handle'>;
   readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
-  readonly peerTracker: Pick<PeerTracker, 'renewalsOf'>;
+  readonly peerTracker: Pick<PeerTracker, 'renewalsOf' | 'renewalsAgeMillis'>;
   readonly lifecycle: Pick<RegionLifecycle, 'state'>;
 }
 
@@ -86,6 +86,7 @@ async function databaseOf(
     kind: 'database',
     streams,
     renewals,
+    ...(renewals && { renewalsAgeMillis: peerTracker.renewalsAgeMillis(region) }),
     succession,
     // A faulty region can have named more databases than a response may have.
     removed: [...removed].map(([one, actors]) => [one, [...actors].slice(0, actorsMax)]),

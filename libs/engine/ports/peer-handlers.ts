@@ -24,6 +24,6 @@ export interface PeerHandlers {
   forward(payload: Uint8Array): Promise<Uint8Array>;
   /** A consensus request of another region, or a strong operation. The response also carries rejections. */
   request(region: string, payload: Uint8Array): Promise<Uint8Array>;
-  /** A heartbeat of another region, relayed because this process owns some of its shards. It is not relayed again. */
+  /** A heartbeat of another region, which another process has received. It is not relayed again. */
   relayHeartbeat(heartbeat: Heartbeat): void;
 }

@@ -125,6 +125,8 @@ export interface ProvenEvents {
 /**
  * Other regions, over authenticated gRPC. Stored events can name a region that is not configured any more: calls to it fail
  * with `PeerUnavailable`, and what is sent to it is dropped.
+ *
+ * An address may be a balancer: each call can reach another process, and what is sent reaches only one of them.
  */
 export interface Peers extends ConsensusPeers {
   /** All other regions. */
@@ -153,7 +155,7 @@ export interface Peers extends ConsensusPeers {
    */
   cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors>;
   /**
-   * Sends to every process of a region, without confirmation. Dropped if it cannot be reached or its buffer
+   * Sends to every address of a region, without confirmation. Dropped if it cannot be reached or its buffer
    * is full.
    */
   sendAck(region: string, ack: Ack): void;
@@ -170,7 +172,7 @@ interface ConsensusPeers {
    */
   request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array>;
   /**
-   * Sends a notification to every process of a region, in order. Dropped if it cannot be reached or its
+   * Sends a notification to every address of a region, in order. Dropped if it cannot be reached or its
    * buffer is full.
    */
   notify(region: string, payload: Uint8Array): void;
@@ -185,6 +187,6 @@ export interface LocalProcesses {
    * @throws PeerUnavailable
    */
   forward(address: string, payload: Uint8Array): Promise<Uint8Array>;
-  /** Relays a heartbeat to the owner of some of its shards. */
+  /** Passes on a heartbeat of another region, without confirmation. */
   relayHeartbeat(address: string, heartbeat: Heartbeat): void;
 }

@@ -99,6 +99,8 @@ const shardRequest = {
   withdraw: { shard, ...entityFields, proposal },
   /** Only inside a region, from an operator who states that the holder's database is destroyed. */
   revoke: { shard, ...entityFields, holder: actor },
+  /** Only inside a region, from an operator: transfers the usable escrow of one entity. */
+  drain: { shard, ...entityFields, to: region },
   /**
    * `phase`: the phase of the type that the request was decided for. `mayForward`: the receiver may forward the request to the
    * leader's region.
@@ -170,6 +172,7 @@ const response = variants({
    */
   mode: { mode: oneOf('eventual', 'strong', 'closing'), phase: count(), closed: list(region, 1_000) },
   revoked: { isRevoked: flag },
+  drained: { isDrained: flag },
   /** The event that did what was requested. */
   event: { actor, seq: count() },
   outcome: { outcome: decidedCommand },
@@ -198,6 +201,8 @@ const response = variants({
       actorsMax * shardsMax,
     ),
     renewals: orNull(renewals),
+    /** For how long the responding process has known this count. Another process may know a lower one. */
+    renewalsAgeMillis: optional(count()),
     succession: orNull(succession),
     removed,
   },
@@ -216,6 +221,8 @@ export type ModeResponse = Extract<Response, { readonly kind: 'mode' }>;
 const localMessage = variants({
   /** A notification of another region, for the shards that the receiver owns. */
   notification: { region, notification },
+  /** An `Ack` of another region. The write that waits for it may be in any process. */
+  ack: { region, shard, actor, stored: count() },
   request: { request },
   /** A command for the owner of its shard. */
   command: { command: preparedCommand, waitMillis },

@@ -1,6 +1,9 @@
-import type { LocalProcesses } from '../ports/peers.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { PeerUnavailable, type LocalProcesses } from '../ports/peers.js';
 import type { Hashing } from '../ports/record-auth.js';
 import { decodeResponse, encodeLocalMessage, type LocalMessage, type Response } from './messages.js';
+
+type OneWayMessage = Extract<LocalMessage, { readonly kind: 'notification' | 'ack' }>;
 
 /** Sends requests to other processes of this region. */
 export class ProcessRequests {
@@ -14,19 +17,15 @@ export class ProcessRequests {
    * @throws PeerUnavailable if the process does not respond
    * @throws OperatingError the error that the process responded with
    */
-  async one(
-    address: string,
-    message: Exclude<LocalMessage, { readonly kind: 'notification' }>,
-  ): Promise<Response> {
+  async one(address: string, message: Exclude<LocalMessage, OneWayMessage>): Promise<Response> {
     return decodeResponse(await this.send(address, message), this.parts.hashing);
   }
 
-  /** @throws PeerUnavailable */
-  async notify(
-    address: string,
-    message: Extract<LocalMessage, { readonly kind: 'notification' }>,
-  ): Promise<void> {
-    await this.send(address, message);
+  /** Sends a message without a response. It is dropped if the process does not take it. */
+  notify(address: string, message: OneWayMessage): void {
+    this.send(address, message).catch((error: unknown) => {
+      if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
+    });
   }
 
   private send(address: string, message: LocalMessage): Promise<Uint8Array> {

@@ -33,6 +33,7 @@ import { buildShardMemory } from '../shard/build-shard-memory.js';
 import { buildWrites } from '../writes/build-writes.js';
 import { validateForwarded } from '../writes/validate-command.js';
 import { OperationsReader } from './operations-reader.js';
+import { Readiness } from './readiness.js';
 import { ShardSubscribers } from './shard-subscribers.js';
 import { StatusReader } from './status-reader.js';
 
@@ -63,7 +64,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 
   const owned = buildOwnedShards(context);
   const { workQueue, owners, clockGuard } = owned;
-  const replication = buildReplication(context, owned, comparisonResults);
+  const replication = buildReplication(context, owned, { policies: comparisonResults, processRequests });
   const { stable, receiver, publisher, peerTracker, proofs } = replication;
   const memory = buildShardMemory(context, stable);
   const retryEventsOf = (from: string): void => {
@@ -153,7 +154,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     ownCommands,
   });
   const typeAdmin = new TypeAdmin(context, { router });
-  const escrowAdmin = new EscrowAdmin(context, { stable, router, ownCommands, peerTracker });
+  const escrowAdmin = new EscrowAdmin(context, { router, peerTracker });
   const removalAdmin = new RemovalAdmin(context, { router, peerTracker });
   const operations = new OperationsReader(context, {
     workQueue,
@@ -248,10 +249,16 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   return {
     context,
     runnables,
+    executor,
     workQueue,
     owners,
-    clockGuard,
-    commitHealth: owned.commitHealth,
+    readiness: new Readiness(context, {
+      lifecycle: lifecycle.region,
+      commitHealth: owned.commitHealth,
+      clockGuard,
+      owners,
+    }),
+    ackTracker: replication.ackTracker,
     consumer: replication.consumer,
     lostCommits,
     antiEntropyHandlers: antiEntropy.peerHandlers,

@@ -27,8 +27,7 @@ import type { Forks } from '../lifecycle/forks.js';
 import type { LostCommits } from '../lifecycle/lost-commits.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Admission } from '../writes/admission.js';
-import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
-import { SingleFlight } from '../runtime/single-flight.js';
+import { mapStorageErrors } from '../runtime/errors.js';
 import type { ChangedPage } from '../ports/past.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 import type { Heartbeat, EscrowRequest } from '../ports/peers.js';
@@ -71,8 +70,6 @@ export class RegionProcess implements RegionService {
   private readonly components: Components;
   private readonly feeds = new Set<ChangeFeed>();
   private stopping: Promise<void> | undefined;
-  /** Health checks need no token, so any number of them may cause only one query at a time. */
-  private readonly ownersQuery = new SingleFlight(() => this.ports.log.owners());
 
   constructor(
     private readonly ports: RegionPorts,
@@ -120,6 +117,11 @@ export class RegionProcess implements RegionService {
     this.lifecycle.note({ kind: 'components-started' });
   }
 
+  /** Passes the shards to the other processes of the region, if there are any. This one then forwards its commands to them. */
+  leave(): Promise<void> {
+    return this.components.executor.leave();
+  }
+
   /** Stops first what creates work, and releases the shards last, so that another process takes them over at once. */
   stop(): Promise<void> {
     this.stopping ??= this.stopComponents();
@@ -156,7 +158,7 @@ export class RegionProcess implements RegionService {
     grantEscrow: (request: EscrowRequest) => this.components.transfers.grant(request),
     request: (region: string, payload: Uint8Array) => this.components.router.handleRequest(region, payload),
     forward: async (payload: Uint8Array) => {
-      const { commandRouter, leaders, router } = this.components;
+      const { ackTracker, commandRouter, leaders, router } = this.components;
       const message = decodeLocalMessage(payload, this.ports.hashing);
       switch (message.kind) {
         case 'command':
@@ -165,6 +167,9 @@ export class RegionProcess implements RegionService {
           return router.handleRelayed(message.request);
         case 'notification':
           leaders.receive(message.region, message.notification, false);
+          return new Uint8Array();
+        case 'ack':
+          ackTracker.receive(message.region, message);
           return new Uint8Array();
       }
     },
@@ -179,30 +184,8 @@ export class RegionProcess implements RegionService {
     return this.lifecycle.standing;
   }
 
-  async whyNotReady(): Promise<OperatingError | undefined> {
-    const { clockGuard, commitHealth } = this.components;
-    if (this.refusal) return this.refusal;
-    if (commitHealth.problem) return commitHealth.problem;
-    if (!clockGuard.reading().isTrusted)
-      return new OperatingError(
-        'clock_out_of_bounds',
-        'the wall clock of this process is wrong, so it accepts no writes',
-      );
-    try {
-      const owners = await this.ownersQuery.run();
-      const without = owners.filter(({ leaseRemainingMillis }) => leaseRemainingMillis <= 0).length;
-      if (without === 0) return undefined;
-      return new OperatingError(
-        'unavailable',
-        `${without} of ${owners.length} shards of this region have no owner`,
-      );
-    } catch (error) {
-      if (!isStorageError(error)) throw error;
-      return new OperatingError(
-        'unavailable',
-        `the database of this region does not respond: ${error.message}`,
-      );
-    }
+  whyNotReady(): Promise<OperatingError | undefined> {
+    return this.components.readiness.whyNotReady();
   }
 
   submit(command: Command, options: WriteOptions): Promise<WriteOutcome> {

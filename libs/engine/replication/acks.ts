@@ -2,11 +2,18 @@ import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import { countedRegions } from '@atoll/core/sessions/acks.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
+import type { ShardOwners } from '../executor/shard-owners.js';
 import { PeerUnavailable, type Ack } from '../ports/peers.js';
+import type { ProcessRequests } from '../protocol/process-requests.js';
 import { isStorageError } from '../runtime/errors.js';
 import { ProgressSignal } from '../runtime/signal.js';
 import { streamKey } from '../runtime/stream-key.js';
 import type { RegionContext } from '../runtime/region-context.js';
+
+export interface AckTrackerParts {
+  readonly owners: Pick<ShardOwners, 'siblings'>;
+  readonly processRequests: Pick<ProcessRequests, 'notify'>;
+}
 
 /** Regions other than the origin that are known to store an event, and the others. */
 export interface Confirmation {
@@ -30,12 +37,21 @@ interface Stream {
 export class AckTracker {
   private readonly streams = new Map<string, Stream>();
 
-  constructor(private readonly context: RegionContext) {
-    const { identity } = context.log;
-    context.peers.onAck((region, { shard, actor, stored }) => {
-      // Others would be kept in memory for ever.
-      if (actor === identity.actor && shard < identity.shards) this.note(region, { shard, actor }, stored);
+  constructor(
+    private readonly context: RegionContext,
+    { owners, processRequests }: AckTrackerParts,
+  ) {
+    context.peers.onAck((region, ack) => {
+      this.receive(region, ack);
+      for (const address of owners.siblings) processRequests.notify(address, { kind: 'ack', region, ...ack });
     });
+  }
+
+  /** An ack of a region, from itself or through another process of this region. */
+  receive(region: string, { shard, actor, stored }: Ack): void {
+    const { identity } = this.context.log;
+    // Others would be kept in memory for ever.
+    if (actor === identity.actor && shard < identity.shards) this.note(region, { shard, actor }, stored);
   }
 
   /**

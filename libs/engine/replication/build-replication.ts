@@ -1,5 +1,6 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { OwnedShards } from '../executor/build-executor.js';
+import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { AckTracker } from './acks.js';
@@ -17,7 +18,10 @@ export type Replication = ReturnType<typeof buildReplication>;
 export function buildReplication(
   context: RegionContext,
   { workQueue, owners }: OwnedShards,
-  policies: ComparedPolicies,
+  {
+    policies,
+    processRequests,
+  }: { readonly policies: ComparedPolicies; readonly processRequests: ProcessRequests },
 ) {
   const { limits, identity, auth, hashing } = context;
   const peerTracker = new PeerTracker(context, { workQueue });
@@ -44,7 +48,7 @@ export function buildReplication(
     consumer,
     consuming,
     publisher: new Publisher(context, { proofs, peerTracker }),
-    ackTracker: new AckTracker(context),
+    ackTracker: new AckTracker(context, { owners, processRequests }),
     /** The events of a shard that every region has applied. */
     stable: (shard: number): VersionVector => peerTracker.stable(shard),
   };

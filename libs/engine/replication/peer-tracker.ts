@@ -29,6 +29,8 @@ interface Peer {
   /** The actor that the region writes as, by its last heartbeat. */
   actor: Actor | undefined;
   renewals: SignedRenewals | undefined;
+  /** When that count first arrived. */
+  renewedAtMillis: number;
   /** Per shard: how far the region stores this region's own stream. */
   readonly storedOfOurs: Map<number, number>;
   /** Per shard: the last event that the region has created. */
@@ -63,12 +65,19 @@ export class PeerTracker {
     const { renewals } = heartbeat;
     const isLater =
       renewals?.actor !== peer.renewals?.actor || (renewals?.count ?? 0) > (peer.renewals?.count ?? 0);
-    if (renewals && isLater) peer.renewals = renewals;
+    if (!renewals || !isLater) return;
+    peer.renewals = renewals;
+    peer.renewedAtMillis = peer.receivedAtMillis;
   }
 
   /** How often the database of a region had renewed its leases, by its latest heartbeats. */
   renewalsOf(region: string): SignedRenewals | undefined {
     return this.peers.get(region)?.renewals;
+  }
+
+  /** For how long this process has known `renewalsOf`, in whole milliseconds. */
+  renewalsAgeMillis(region: string): number {
+    return Math.floor(this.context.clock.monotonicMillis() - this.peer(region).renewedAtMillis);
   }
 
   noteActor({ region, actor }: Pick<Heartbeat, 'region' | 'actor'>): void {
@@ -166,6 +175,7 @@ export class PeerTracker {
         receivedAtMillis: -Infinity,
         actor: undefined,
         renewals: undefined,
+        renewedAtMillis: -Infinity,
         storedOfOurs: new Map(),
         created: new Map(),
         reportedAtMillis: new Map(),

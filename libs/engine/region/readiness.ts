@@ -1,0 +1,77 @@
+import { OperatingError } from '@atoll/core/errors.js';
+import type { ClockGuard } from '../executor/clock-guard.js';
+import type { CommitHealth } from '../executor/commit-health.js';
+import type { ShardOwners } from '../executor/shard-owners.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
+import type { ShardOwner } from '../ports/event-log.js';
+import { isStorageError } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { SingleFlight } from '../runtime/single-flight.js';
+
+export interface ReadinessParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'refusal'>;
+  readonly commitHealth: Pick<CommitHealth, 'problem'>;
+  readonly clockGuard: Pick<ClockGuard, 'reading'>;
+  readonly owners: Pick<ShardOwners, 'isVacantSince'>;
+}
+
+/** A share that was left free for a process is taken by the others one lease after that process has died. */
+const vacantLeasesMax = 2;
+
+/**
+ * Whether a balancer should send requests to this process.
+ *
+ * A shard that changes its owner is no reason against that: its commands wait for the new owner, and a balancer would take out all
+ * processes at once.
+ */
+export class Readiness {
+  /** Health checks need no token, so any number of them may cause only one query at a time. */
+  private readonly ownersQuery = new SingleFlight(() => this.context.log.owners());
+  private readonly startedMillis: number;
+  private wasReady = false;
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: ReadinessParts,
+  ) {
+    this.startedMillis = context.clock.monotonicMillis();
+  }
+
+  async whyNotReady(): Promise<OperatingError | undefined> {
+    const { clockGuard, commitHealth, lifecycle } = this.parts;
+    const problem = lifecycle.refusal ?? commitHealth.problem;
+    if (problem) return problem;
+    if (!clockGuard.reading().isTrusted)
+      return new OperatingError(
+        'clock_out_of_bounds',
+        'the wall clock of this process is wrong, so it accepts no writes',
+      );
+    try {
+      const askedMillis = this.context.clock.monotonicMillis();
+      const owners = await this.ownersQuery.run();
+      const without = owners.filter((owner) => !this.isServed(owner, askedMillis)).length;
+      this.wasReady ||= without === 0;
+      if (without === 0) return undefined;
+      return new OperatingError(
+        'unavailable',
+        `${without} of ${owners.length} shards of this region have no owner`,
+      );
+    } catch (error) {
+      if (!isStorageError(error)) throw error;
+      return new OperatingError(
+        'unavailable',
+        `the database of this region does not respond: ${error.message}`,
+      );
+    }
+  }
+
+  private isServed({ shard, leaseRemainingMillis }: ShardOwner, askedMillis: number): boolean {
+    const { leaseMillis } = this.context.timing;
+    if (leaseRemainingMillis <= 0)
+      return (
+        this.wasReady && !this.parts.owners.isVacantSince(shard, askedMillis - vacantLeasesMax * leaseMillis)
+      );
+    // A lease from before the start may be that of a killed process, such as the one that this one replaces.
+    return this.wasReady || askedMillis - (leaseMillis - leaseRemainingMillis) >= this.startedMillis;
+  }
+}
