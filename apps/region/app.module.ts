@@ -20,9 +20,11 @@ import { TelemetryModule } from './telemetry/telemetry.module.js';
  * 2. `onModuleInit`: the SQL views, the keys of the peers, the topics of Kafka, and the request pipeline.
  * 3. The gRPC server and the engine start, as microservices. Then HTTP listens.
  *
+ * Before a stop, `main.ts` lets balancers take the process out, and the process passes its shards to the others.
+ *
  * The stop (`app.close()`), also after an error in step 2 or 3:
- * 1. `onModuleDestroy`: the change feeds end.
- * 2. HTTP finishes the requests in progress. Then the gRPC server closes, and the engine stops and releases its shards.
+ * 1. `onModuleDestroy`: the change feeds end, and gRPC finishes the calls of clients.
+ * 2. HTTP finishes the requests in progress. Then the engine stops, and releases the shards that it still has.
  * 3. `onApplicationShutdown`: the connections to the peers, to Kafka and to Postgres close. Nest closes a module before those
  *    that it imports.
  */

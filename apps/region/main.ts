@@ -10,7 +10,7 @@ import { exitWhenWritten } from './exit-when-written.js';
 import { nameSourcesInStacks } from './name-sources-in-stacks.js';
 import type { RunningRegion } from './start-region.js';
 
-/** Process managers commonly kill a process 5 s after the signal. */
+/** With the default delay before it, a stop ends within the 10 s after which Docker kills a process. */
 const stopMillisMax = 4_500;
 const readyPollMillis = 25;
 /** Enough for responses that are being sent. */
@@ -49,9 +49,7 @@ async function run(): Promise<void> {
     now: () => new Date(),
   });
   exitOnUnexpectedError(log);
-  const stopped = new Promise<void>((resolve) => {
-    for (const signal of ['SIGTERM', 'SIGINT'] as const) process.once(signal, () => resolve());
-  });
+  const { stopped, hurried } = stopSignals();
   // Beside the code, not in the shared temporary directory: a user who can write to the cache can change the program.
   enableCompileCache(join(import.meta.dirname, 'compile-cache'));
   // Loading takes half a second, so the settings are checked first.
@@ -60,10 +58,24 @@ async function run(): Promise<void> {
   replaceSecretsOnSignal(starting, log);
   const region = await Promise.race([starting, stopped]);
   if (region === undefined) return exitWhenWritten(0);
-  void announceWhenReady(region, settings, log);
+  let wasReady = false;
+  void announceWhenReady(region, settings, log).then(() => (wasReady = true));
   const isReplaced = await Promise.race([region.replaced.then(() => true), stopped]);
   if (isReplaced === true) await startAgain(region, log);
+  region.api.announceStop();
+  const delaySeconds = wasReady ? settings.stopDelaySeconds : 0;
+  log('info', 'stopping', { delaySeconds });
+  // Balancers send requests until they notice that the process is not ready.
+  await Promise.race([pause(delaySeconds * 1000), hurried]);
   await stopInTime(region, log);
+}
+
+/** `stopped` resolves at SIGTERM or SIGINT. `hurried` resolves at SIGINT, which people send with Ctrl-C. */
+function stopSignals(): Readonly<Record<'stopped' | 'hurried', Promise<void>>> {
+  const [stop, hurry] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  process.once('SIGINT', () => hurry.resolve());
+  process.on('SIGTERM', () => stop.resolve());
+  return { stopped: Promise.race([stop.promise, hurry.promise]), hurried: hurry.promise };
 }
 
 /**
@@ -120,7 +132,6 @@ async function announceWhenReady(region: RunningRegion, settings: Settings, log:
 }
 
 async function stopInTime(region: RunningRegion, log: Log): Promise<void> {
-  log('info', 'stopping');
   setTimeout(() => {
     log('warn', 'stopping took too long; the process exits now');
     process.exit(1);

@@ -1,14 +1,19 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import type { Log } from '@atoll/adapters/metrics/json-log.js';
+import type { Region } from '@atoll/engine/region/build-region.js';
 import { AppModule } from './app.module.js';
 import { formatEndpoint } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
 import { createApplication } from './create-application.js';
 import { ReplicatorStrategy } from './engine/replicator.strategy.js';
 import { GrpcServer } from './grpc/grpc-server.js';
-import { REGION_API } from './injection-tokens.js';
+import { ENGINE, REGION_API } from './injection-tokens.js';
 import type { RegionApi } from './operations/region-api.js';
 import { SecretRotation } from './secret-rotation.js';
+
+/** Enough for a database that responds. */
+const leaveMillisMax = 1_000;
 
 export interface RunningRegion {
   /** Base URL. */
@@ -43,7 +48,11 @@ export async function startRegion(settings: Settings, log: Log, version: string)
     api: app.get<RegionApi>(REGION_API),
     secrets: app.get(SecretRotation),
     replaced: replacement.promise,
-    stop: () => app.close(),
+    async stop() {
+      // First, because other processes cannot forward commands to this one when its port is closed.
+      await Promise.race([app.get<Region>(ENGINE).process.leave(), pause(leaveMillisMax, undefined, { ref: false })]);
+      await app.close();
+    },
   };
 }
 

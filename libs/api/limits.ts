@@ -54,6 +54,8 @@ export const connectionIdleMillisMax = 40_000;
 export const responseReserveMillis = 20;
 /** A response is sent this long before the deadline of a gRPC call, or a tenth of it if that is less, so that it arrives in time. */
 export const grpcReserveMillis = 100;
+/** When a process stops, requests in progress may finish within this time. The whole stop has 5 s. */
+export const drainMillisMax = 2_000;
 /** `Retry-After` of retryable errors. */
 export const retryAfterSeconds = 1;
 /** A request that exceeds its maximum wait by this much fails with `deadline_exceeded`. */

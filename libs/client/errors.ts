@@ -51,13 +51,17 @@ export class RequestRefused extends AtollError {
 
 /** No response arrived. If `wasSent` is true, a write may have been executed. */
 export class NoResponse extends AtollError {
+  /** The HTTP status with which a balancer or a proxy has responded in place of the region. */
+  readonly proxyStatus: number | undefined;
+
   constructor(
     message: string,
     /** False if the request certainly did not reach the region. */
     readonly wasSent: boolean,
-    options?: ErrorOptions,
+    { proxyStatus, ...options }: ErrorOptions & { readonly proxyStatus?: number } = {},
   ) {
     super('unavailable', message, { ...options, retryable: true });
+    this.proxyStatus = proxyStatus;
   }
 }
 
@@ -65,4 +69,9 @@ export class NoResponse extends AtollError {
 export function incompleteWrite(error: unknown): IncompleteWrite | undefined {
   if (!(error instanceof RequestRefused) || error.code !== 'acks_incomplete') return undefined;
   return error.problem as Problem & IncompleteWrite;
+}
+
+/** Whether a balancer has responded that it has no process for the request, or has lost the connection to it. */
+export function isBadGateway({ proxyStatus }: NoResponse): boolean {
+  return proxyStatus === 502 || proxyStatus === 503;
 }

@@ -1,5 +1,5 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { NoResponse, RequestRefused } from './errors.js';
+import { isBadGateway, NoResponse, RequestRefused } from './errors.js';
 import { openFeed, type Feed, type FeedQuery } from './feed.js';
 import { connectHttp, type HttpResponse, type HttpCall } from './http-connection.js';
 import type {
@@ -61,7 +61,7 @@ interface PageQuery {
   readonly limit?: number | undefined;
 }
 
-/** One process of one region, over HTTP. Every method throws RequestRefused or NoResponse. */
+/** One address of one region, over HTTP: a process, or a balancer before several. Every method throws RequestRefused or NoResponse. */
 export interface RegionClient {
   readonly region: string;
   readonly url: string;
@@ -99,12 +99,12 @@ export interface RegionClient {
   awaitBarrier(token: string, maxWaitMillis: number): Promise<BarrierState>;
   /** Resolves when the feed has started. */
   changes(query?: FeedQuery, options?: Pick<CallOptions, 'signal'>): Promise<Feed>;
-  /** Any other GET, for example `/v1/admin/topology`. */
+  /** Any other GET, for example `/v1/admin/topology`. It is repeated a few times if it reaches no process. */
   get<Body>(path: string): Promise<Body>;
-  /** Any other POST, for example to `/v1/admin/shards/3/handover`. */
+  /** Any other POST, for example to `/v1/admin/shards/3/handover`. It is repeated like `get`, so it must be idempotent. */
   post<Body>(path: string, body: object, options?: Pick<CallOptions, 'maxWaitMillis'>): Promise<Body>;
   text(path: string): Promise<string>;
-  /** Whether the region serves requests; `undefined` if it does not respond in time. Uses a connection of its own. */
+  /** Whether the region serves requests; `undefined` if no process responds in time. Uses a connection of its own. */
   isReady(withinMillis?: number): Promise<boolean | undefined>;
   close(): void;
 }
@@ -173,16 +173,18 @@ export function createRegionClient({
     awaitBarrier: (barrier, maxWaitMillis) =>
       get<BarrierState>(`/v1/barriers/${encodeURIComponent(barrier)}`, { maxWaitMillis }),
     changes: (query = {}, { signal } = {}) => openFeed(connection, query, { timeoutMillis, signal }),
-    get: <Body>(path: string) => get<Body>(path),
+    get: <Body>(path: string) => untilProcessResponds(() => get<Body>(path)),
     post: <Body>(path: string, body: object, options?: Pick<CallOptions, 'maxWaitMillis'>) =>
-      json<Body>({ method: 'POST', path, body, ...(options ? { options } : {}) }),
+      untilProcessResponds(() => json<Body>({ method: 'POST', path, body, ...(options ? { options } : {}) })),
     text: async (path) => (await call({ method: 'GET', path })).text,
     async isReady(withinMillis = timeoutMillis) {
       const health = { method: 'GET', path: '/readyz', timeoutMillis: withinMillis } as const;
       try {
         const response = await connection.open(health);
         response.destroy();
-        return response.statusCode === 200;
+        if (response.statusCode === 200) return true;
+        // Without this header, a balancer has responded.
+        return response.headers['atoll-region'] === undefined ? undefined : false;
       } catch (error) {
         if (error instanceof NoResponse) return undefined;
         throw error;
@@ -334,17 +336,48 @@ function callHeaders(options: Call['options']): Readonly<Record<string, string>>
   };
 }
 
-function errorOf(response: HttpResponse, name: string): Error {
+/** Statuses with which a proxy refuses a request for its size. Those of the other regions would do the same. */
+const tooLargeStatuses = [413, 414, 431];
+
+function errorOf({ status, text }: HttpResponse, name: string): Error {
   try {
-    const problem = parseJson(response.text) as Problem;
-    if (typeof problem.code === 'string') return new RequestRefused({ ...problem, status: response.status });
+    const problem = parseJson(text) as Problem;
+    // The JSON of a gateway can have a code too.
+    if (typeof problem.code === 'string' && typeof problem.retryable === 'boolean')
+      return new RequestRefused({ ...problem, status });
   } catch {
     // Not JSON: a proxy sent the response.
   }
-  return new NoResponse(
-    `${name}: status ${response.status} without a problem: ${response.text.slice(0, 200)}`,
-    true,
-  );
+  const detail = `${name}: a balancer or proxy has responded with status ${status}`;
+  if (tooLargeStatuses.includes(status)) {
+    const refusal = { status, code: 'too_large', title: 'The request is too large', retryable: false };
+    return new RequestRefused({ ...refusal, detail: `${detail}; raise its limit`, requestId: '', region: '', errors: [] });
+  }
+  return new NoResponse(`${detail}: ${text.replaceAll(/<[^>]*>|\s+/g, ' ').trim().slice(0, 200)}`, true, { proxyStatus: status });
+}
+
+/** Enough to reach a process that runs, if a balancer chooses at random and half of the processes are down. */
+const processAttemptsMax = 8;
+
+/**
+ * Repeats a call at once while it reaches no process. The admin address of a region also leads to processes that start or stop.
+ *
+ * @throws NoResponse with the advice to use that address, if a balancer has responded to each attempt
+ */
+async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await call();
+    } catch (error) {
+      if (!(error instanceof NoResponse)) throw error;
+      const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
+      const isCutOff = code === 'ECONNREFUSED' || code === 'ECONNRESET' || isBadGateway(error);
+      if (isCutOff && attempt < processAttemptsMax) continue;
+      if (isBadGateway(error))
+        error.message += '. If the region runs, use its admin address, which also leads to processes that are not ready';
+      throw error;
+    }
+  }
 }
 
 function parse<Body>(response: HttpResponse, name: string): Body {

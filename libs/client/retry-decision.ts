@@ -1,5 +1,5 @@
 import type { Problem } from '@atoll/api/types.js';
-import { NoResponse, RequestRefused, type AtollError } from './errors.js';
+import { isBadGateway, NoResponse, RequestRefused, type AtollError } from './errors.js';
 
 /** The failed attempts of one call. Regions are given by their names. */
 export interface Attempts {
@@ -88,5 +88,5 @@ export function showsRegionDown({ code }: AtollError): boolean {
 
 /** Whether the attempt added load without a result. It counts against the budget of retries. */
 export function wasSentInVain(error: AtollError): boolean {
-  return error.code === 'overloaded' || (error instanceof NoResponse && error.wasSent);
+  return error.code === 'overloaded' || (error instanceof NoResponse && error.wasSent && !isBadGateway(error));
 }

@@ -268,15 +268,13 @@ async function startRegion(region: string, shared: Shared): Promise<StartedRegio
       .withLogConsumer((log) =>
         createInterface({ input: log }).on('line', (line) => onProgress(`${region}: ${line}`)),
       )
-      .withWaitStrategy(Wait.forHttp('/readyz', httpPort).forStatusCode(200)),
+      // Not ready yet: without the links, it would first wait for the other regions in vain.
+      .withWaitStrategy(Wait.forHttp('/livez', httpPort).forStatusCode(200)),
   );
   await links.join(region, `region-${region}`, service);
-  return {
-    region,
-    service,
-    servers: { postgres, kafka },
-    url: `http://${service.getHost()}:${port}`,
-  };
+  const url = `http://${service.getHost()}:${port}`;
+  await untilReady(() => respondsOk(`${url}/readyz`));
+  return { region, service, servers: { postgres, kafka }, url };
 }
 
 /** For the image apache/kafka. */

@@ -45,6 +45,7 @@ const it = test.extend<{ readonly grpcAddress: string; readonly start: Start }>(
     const stack = inject('devStack');
     const database = await OwnDatabase.create(stack, 'us');
     const good = {
+      ATOLL_STOP_DELAY_SECONDS: '0',
       PATH: process.env.PATH,
       NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE,
       ATOLL_REGION: 'us',
@@ -120,10 +121,6 @@ describe.concurrent('the program of a region', () => {
       body: '{"coupon":"A"}',
     });
     expect(written.status).toBe(200);
-    // A region can be ready while it still connects to Kafka. A stop waits for that, and would be late on a busy machine.
-    const readTopology = async () =>
-      (await sendRequest(http, { method: 'GET', url: '/v1/admin/topology' })).body;
-    await vi.waitFor(async () => expect(await readTopology()).toMatchObject({ isolated: false }), 60_000);
     started.child.kill('SIGTERM');
     expect(await started.exited).toBe(0);
     expect(started.output.out.trim().split('\n')).toHaveLength(1);

@@ -1,6 +1,6 @@
 import type { Metadata } from '@grpc/grpc-js';
 import { randomUUID } from 'node:crypto';
-import { type CallHeaders, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
+import { type CallHeaders, type CallTicket, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
 import { messageBytesMax } from '@atoll/api/limits.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -47,10 +47,12 @@ export interface ClientRulesOptions {
   readonly tokens: BearerTokens;
   readonly failures: AuthenticationFailures;
   readonly admission: Admission;
+  /** Gets each call while it is in progress. */
+  readonly inProgress: Set<CallTicket>;
 }
 
 /** Rules of `atoll.v1.Atoll`: a token with the role of the method, and the same limits as for HTTP. */
-export function clientRules({ region, tokens, failures, admission }: ClientRulesOptions): ServiceRules {
+export function clientRules({ region, tokens, failures, admission, inProgress }: ClientRulesOptions): ServiceRules {
   const identify = ({ metadata, peer }: CallHeaders): Caller => {
     try {
       return tokens.identify(textOf(metadata, 'authorization'));
@@ -67,8 +69,17 @@ export function clientRules({ region, tokens, failures, admission }: ClientRules
       if (role === undefined) throw new OperatingError('permission_denied', `No role may call ${path}.`);
       tokens.authorize(caller, role);
       callers.set(metadata, caller);
-      const ticket = admission.admitRequest(requestClasses[role], caller.name);
-      tickets.set(metadata, ticket);
+      const admitted = admission.admitRequest(requestClasses[role], caller.name);
+      tickets.set(metadata, admitted);
+      const ticket: CallTicket = {
+        addBytes: (bytes) => admitted.addBytes(bytes),
+        bodyReceived: () => admitted.bodyReceived(),
+        end() {
+          inProgress.delete(ticket);
+          admitted.end();
+        },
+      };
+      inProgress.add(ticket);
       return { ticket, messageBytesMax };
     },
     statusOf: (error) => grpcStatusOf(error, region, randomUUID()),

@@ -1,13 +1,14 @@
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import type { ChannelOptions, Server, ServerOptions, ServiceDefinition } from '@grpc/grpc-js';
 import { loadSync, type Options, type PackageDefinition } from '@grpc/proto-loader';
 import { ReflectionService } from '@grpc/reflection';
-import { Inject, Injectable } from '@nestjs/common';
+import { Inject, Injectable, type OnModuleDestroy } from '@nestjs/common';
 import { Transport, type GrpcOptions } from '@nestjs/microservices';
-import { headerBytesMax, jsonValuesMax } from '@atoll/api/limits.js';
+import { drainMillisMax, headerBytesMax, jsonValuesMax } from '@atoll/api/limits.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
-import { createCallGuard, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
+import { createCallGuard, type CallTicket, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
 import { limitRequestFields } from '@atoll/adapters/grpc/field-limit.js';
 import {
   peerServerOptions,
@@ -44,6 +45,8 @@ export function atollProtoPaths(): string[] {
   return ['atoll/v1/atoll.proto', 'grpc/health/v1/health.proto'].map((path) => join(protoRoot(), path));
 }
 
+const drainPollMillis = 10;
+
 const clientService = 'atoll.v1.Atoll';
 const healthServiceName = 'grpc.health.v1.Health';
 const reflectionServices = [
@@ -53,7 +56,10 @@ const reflectionServices = [
 
 /** Configures Nest's gRPC server: `atoll.v1`, the service for peers, health and reflection, on one port. */
 @Injectable()
-export class GrpcServer {
+export class GrpcServer implements OnModuleDestroy {
+  private server: Server | undefined;
+  private readonly clientCalls = new Set<CallTicket>();
+
   constructor(
     @Inject(REGION_API) private readonly api: RegionApi,
     @Inject(ENGINE) private readonly engine: Region,
@@ -68,10 +74,11 @@ export class GrpcServer {
   options(address: string): GrpcOptions {
     const { api, tokens, failures } = this;
     const { region } = api;
+    const { admission } = this.engine.process;
     const peers = this.peerOptions();
     const withoutToken = publicRules();
     const rules = new Map<string, ServiceRules>([
-      [clientService, clientRules({ region, tokens, failures, admission: this.engine.process.admission })],
+      [clientService, clientRules({ region, tokens, failures, admission, inProgress: this.clientCalls })],
       [peerServiceName, peerRules(peers)],
       ...[healthServiceName, ...reflectionServices].map((service) => [service, withoutToken] as const),
     ]);
@@ -96,6 +103,7 @@ export class GrpcServer {
         maxMetadataSize: headerBytesMax,
         channelOptions: serverOptions as ChannelOptions,
         onLoadPackageDefinition: (definition: PackageDefinition, server: Server) => {
+          this.server = server;
           const reflected = reflectedDefinition(atollProtoPaths(), atollLoaderOptions);
           new ReflectionService(reflected).addToServer(server);
           server.addService(
@@ -106,6 +114,17 @@ export class GrpcServer {
         },
       },
     };
+  }
+
+  /**
+   * Closes the port, and sends GOAWAY: clients make their next calls over a new connection, which a balancer brings to another
+   * process. Their calls in progress may finish. Nest ends all others, because streams of peers and health checks have no end.
+   */
+  async onModuleDestroy(): Promise<void> {
+    this.api.stopFeeds();
+    this.server?.tryShutdown(() => undefined);
+    const untilMillis = performance.now() + drainMillisMax;
+    while (this.clientCalls.size > 0 && performance.now() < untilMillis) await pause(drainPollMillis);
   }
 
   private peerOptions(): PeerServiceOptions {

@@ -26,7 +26,7 @@ export class HealthController {
   @Get('readyz')
   @Operation({
     name: 'IsReady',
-    summary: 'Every shard of the region has an owner, and the database stores writes',
+    summary: 'The process serves clients, and is not about to stop',
     role: 'none',
     response: ready,
   })

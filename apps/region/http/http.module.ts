@@ -7,14 +7,16 @@ import {
 } from '@nestjs/common';
 import { APP_FILTER, HttpAdapterHost } from '@nestjs/core';
 import type { FastifyInstance } from 'fastify';
+import { drainMillisMax } from '@atoll/api/limits.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
-import { CERTIFICATES, ENGINE, HOST, OPENAPI, REPORT_ERROR, SETTINGS } from '../injection-tokens.js';
+import { CERTIFICATES, ENGINE, HOST, OPENAPI, REGION_API, REPORT_ERROR, SETTINGS } from '../injection-tokens.js';
 import { AuthenticationFailures } from '../operations/authentication-failures.js';
 import { BearerTokens } from '../operations/bearer-tokens.js';
 import { OperationsModule } from '../operations/operations.module.js';
+import type { RegionApi } from '../operations/region-api.js';
 import type { ReportError } from '../operations/to-atoll-error.js';
 import { AdminController } from './admin.controller.js';
 import { BarriersController } from './barriers.controller.js';
@@ -45,9 +47,6 @@ const describedControllers = [
   HealthController,
 ];
 
-/** Requests in progress may finish within this time. The whole process must stop within 5 s. */
-const drainMillisMax = 2_000;
-
 /** The HTTP API. `request-pipeline.ts` has the steps for which other Nest services use guards, pipes and interceptors. */
 @Module({
   imports: [OperationsModule],
@@ -71,6 +70,7 @@ export class HttpModule implements OnModuleInit, BeforeApplicationShutdown, OnAp
     @Inject(SETTINGS) private readonly settings: Settings,
     @Inject(CERTIFICATES) private readonly certificates: TlsCertificates | undefined,
     @Inject(ENGINE) private readonly engine: Region,
+    @Inject(REGION_API) private readonly api: RegionApi,
     private readonly tokens: BearerTokens,
     private readonly failures: AuthenticationFailures,
     private readonly problems: ErrorResponseFilter,
@@ -85,6 +85,7 @@ export class HttpModule implements OnModuleInit, BeforeApplicationShutdown, OnAp
       tokens: this.tokens,
       failures: this.failures,
       admission: this.engine.process.admission,
+      isStopping: this.api.isStopping,
       problems: this.problems,
     });
   }

@@ -19,6 +19,7 @@ export interface PipelineOptions {
   readonly tokens: BearerTokens;
   readonly failures: AuthenticationFailures;
   readonly admission: Admission;
+  readonly isStopping: () => boolean;
   /** The global filter of the application. It sends an error of any step as a problem. */
   readonly problems: ErrorResponseFilter;
 }
@@ -26,7 +27,7 @@ export interface PipelineOptions {
 /** Installs every step that an HTTP request passes, in order. */
 export function installRequestPipeline(
   fastify: FastifyInstance,
-  { region, tokens, failures, admission, problems }: PipelineOptions,
+  { region, tokens, failures, admission, isStopping, problems }: PipelineOptions,
 ): void {
   const delay = new QueueingDelay();
   fastify.server.on('connection', (socket) => delay.connectionAccepted(socket));
@@ -36,6 +37,8 @@ export function installRequestPipeline(
       // 1. Measure the time in the queue. Set the headers that every response has.
       request.queuedMillis = delay.measureMillis(request.raw.socket);
       reply.headers({ 'atoll-region': region, 'atoll-request-id': request.id, 'cache-control': 'no-store' });
+      // A balancer of connections moves a client to another process only with its next connection.
+      if (isStopping()) reply.header('connection', 'close');
       // 2. Identify the caller by its bearer token, and check its role. Until here nothing of the body is read.
       authorize(request, tokens, failures);
       // 3. Reject encodings that are not supported.

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { CallerResponse } from '@atoll/api/responses.js';
 import { assert } from '@atoll/core/encoding/assert.js';
-import type { OperatingError } from '@atoll/core/errors.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import type { ApiContext } from './api-context.js';
 import { conflictOperations } from './conflicts.js';
 import { entityOperations } from './entities.js';
@@ -18,14 +18,17 @@ const gaugesMillisMax = 500;
 /** All operations of the API. The HTTP and gRPC controllers only convert requests and results, so both behave alike. */
 export function createRegionApi(context: ApiContext) {
   const { region, service, report } = context;
-  const whyNotReady = (): Promise<OperatingError | undefined> => service.whyNotReady();
+  let isStopping = false;
+  const whyNotReady = async (): Promise<OperatingError | undefined> =>
+    isStopping ? new OperatingError('unavailable', 'this process is about to stop') : service.whyNotReady();
   return {
     region,
     ...entityOperations(context),
     ...writeOperations(context),
     ...conflictOperations(context),
     ...feedOperations(context),
-    ...statusOperations(context, whyNotReady),
+    // The stop of one process is no problem of the region.
+    ...statusOperations(context, () => service.whyNotReady()),
     ...clusterOperations(context),
     async caller({ caller }: RequestContext): Promise<Result<CallerResponse>> {
       assert(caller !== undefined, 'only authenticated requests get here');
@@ -33,6 +36,9 @@ export function createRegionApi(context: ApiContext) {
     },
     isReady: async () => (await whyNotReady()) === undefined,
     whyNotReady,
+    /** Lets health checks fail from now on. Everything else continues. */
+    announceStop: (): void => void (isStopping = true),
+    isStopping: (): boolean => isStopping,
     /** Updates the gauges of unapplied events, which are set whenever the status is read. They stay unchanged if the database does not respond. */
     async refreshGauges(): Promise<void> {
       const refresh = service.localStatus().catch((error: unknown) => toAtollError(error, report));

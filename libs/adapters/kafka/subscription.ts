@@ -95,10 +95,12 @@ export class KafkaSubscription implements Subscription {
   }
 
   async stop(): Promise<void> {
+    const wasReading = this.#isReading;
     this.#isStopped = true;
     this.#endReader({ kind: 'requested' });
     await this.#queue.close();
-    await this.#run;
+    // Opening a reader can take longer than a process has for its stop. That reader delivers nothing, and is closed when it opens.
+    if (wasReading) await this.#run;
   }
 
   rewind(): Promise<void> {

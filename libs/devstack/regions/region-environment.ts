@@ -50,6 +50,7 @@ export function regionEnvironment(settings: RegionProcessSettings): Readonly<Rec
     ATOLL_HTTP: `127.0.0.1:${ports.http}`,
     ATOLL_GRPC: `127.0.0.1:${ports.grpc}`,
     ATOLL_CONFIG: declaration,
+    ATOLL_STOP_DELAY_SECONDS: '0',
     ...keyEnvironment(region, keys),
     ...(settings.shards === undefined ? {} : { ATOLL_SHARDS: String(settings.shards) }),
     ...settings.environment,

@@ -1,3 +1,4 @@
+import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
@@ -37,6 +38,7 @@ export function buildExecutor(
     knownTypes,
     consumerOffsets,
     links,
+    processRequests,
     knowledge,
     onDatabaseChange,
   }: {
@@ -46,6 +48,7 @@ export function buildExecutor(
     readonly knownTypes: TypeLearning;
     readonly consumerOffsets: { save(): Promise<void> };
     readonly links: LinkDelays;
+    readonly processRequests: ProcessRequests;
     readonly knowledge: RegionKnowledge;
     readonly onDatabaseChange: (change: DatabaseChange) => void;
   },
@@ -77,6 +80,7 @@ export function buildExecutor(
     owners,
     horizon,
     listener,
+    processRequests,
     knownTypes,
     onDatabaseChange,
   });

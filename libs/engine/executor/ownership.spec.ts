@@ -31,27 +31,19 @@ describe('with several processes', () => {
       await world.run(log.takeOver(shard, killed, timingDefault.leaseMillis));
   }
 
-  it('a process stays ready while shards move to another one', async () => {
+  it('a process stays ready while shards wait for their next owner, but not for ever', async () => {
     const { world, owners } = await started();
-    await world.clock.advance(100);
-    await world.start('eu', 2);
-    const seen = new Set<string>();
-    while (!seen.has('eu-2')) {
-      for (const owner of await owners()) seen.add(owner);
-      expect(await world.run(world.region('eu').whyNotReady())).toBeUndefined();
-      await world.clock.advance(10);
-    }
-    expect(seen).toContain('none');
-  });
-
-  it('a process is not ready when a live process leaves its share without an owner', async () => {
-    const { world } = await started();
     const log = new MemoryEventLog(world.databases.get('eu')!);
-    for (let second = 0; second < 10; second += 1) {
-      await world.run(log.renew({ id: 'stuck', address: 'eu:2' }, [], timingDefault.leaseMillis));
-      await world.clock.advance(1_000);
-    }
-    expect((await world.run(world.region('eu').whyNotReady()))?.message).toMatch(/2 of 4 shards/);
+    const problemAfter = async (seconds: number): Promise<string | undefined> => {
+      for (let second = 0; second < seconds; second += 1) {
+        await world.run(log.renew({ id: 'slow', address: 'eu:2' }, [], timingDefault.leaseMillis));
+        await world.clock.advance(1_000);
+      }
+      expect(await owners()).toContain('none');
+      return (await world.run(world.region('eu').whyNotReady()))?.message;
+    };
+    expect(await problemAfter(3)).toBeUndefined();
+    expect(await problemAfter(7)).toMatch(/2 of 4 shards/);
   });
 
   it('a process is not ready on the leases of the killed one that it replaces', async () => {
@@ -88,7 +80,7 @@ describe('with several processes', () => {
     for (const name of ['eu', 'eu#2'])
       for (const id of 'abcdefgh')
         await world.run(
-          world.region(name).submit(world.incrementCommand('likes', id, 1), { maxWaitMillis: 2_000 }),
+          world.region(name).submit(world.incrementCommand('likes', id, 1), { maxWaitMillis: 200 }),
         );
     await world.clock.advance(5_000);
     expect(new Set(await owners())).toEqual(new Set(['eu-2']));

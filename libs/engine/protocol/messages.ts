@@ -223,6 +223,8 @@ const localMessage = variants({
   notification: { region, notification },
   /** An `Ack` of another region. The write that waits for it may be in any process. */
   ack: { region, shard, actor, stored: count() },
+  /** The sender has released shards, or taken some over. */
+  moved: {},
   request: { request },
   /** A command for the owner of its shard. */
   command: { command: preparedCommand, waitMillis },

@@ -3,7 +3,7 @@ import { PeerUnavailable, type LocalProcesses } from '../ports/peers.js';
 import type { Hashing } from '../ports/record-auth.js';
 import { decodeResponse, encodeLocalMessage, type LocalMessage, type Response } from './messages.js';
 
-type OneWayMessage = Extract<LocalMessage, { readonly kind: 'notification' | 'ack' }>;
+type OneWayMessage = Extract<LocalMessage, { readonly kind: 'notification' | 'ack' | 'moved' }>;
 
 /** Sends requests to other processes of this region. */
 export class ProcessRequests {

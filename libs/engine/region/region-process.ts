@@ -168,6 +168,9 @@ export class RegionProcess implements RegionService {
         case 'notification':
           leaders.receive(message.region, message.notification, false);
           return new Uint8Array();
+        case 'moved':
+          this.components.owners.refresh();
+          return new Uint8Array();
         case 'ack':
           ackTracker.receive(message.region, message);
           return new Uint8Array();

@@ -36,6 +36,7 @@ export function environmentOf(settings: RegionSettings): Readonly<Record<string,
     ...keyEnvironment(region, keys),
     ATOLL_HTTP: http,
     ATOLL_GRPC: grpc,
+    ATOLL_STOP_DELAY_SECONDS: '0',
     ATOLL_CONFIG: fileURLToPath(new URL('./entity-types.js', import.meta.url)),
   };
 }

@@ -1,0 +1,65 @@
+import { once } from 'node:events';
+import { createServer, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { AtollError } from './errors.js';
+import { createRegionClient, type RegionClient } from './region-client.js';
+import { wasSentInVain } from './retry-decision.js';
+
+type Respond = (response: ServerResponse) => void;
+
+/** What the balancer does with the next requests. The last one repeats. */
+let script: Respond[] = [];
+const balancer = createServer((_request, response) => (script.length > 1 ? script.shift() : script[0])?.(response));
+let client: RegionClient;
+beforeAll(async () => {
+  await once(balancer.listen(0, '127.0.0.1'), 'listening');
+  client = createRegionClient({ region: 'eu', url: `http://127.0.0.1:${(balancer.address() as AddressInfo).port}` });
+});
+afterAll(() => {
+  client.close();
+  balancer.close();
+});
+
+function status(code: number, body = '<html>Error</html>'): Respond {
+  return (response) => response.writeHead(code).end(body);
+}
+
+function failureOfRead(respond: Respond): Promise<AtollError> {
+  script = [respond];
+  return client.read({ type: 'cart', id: '1' }).then(
+    () => expect.unreachable(),
+    (error: AtollError) => error,
+  );
+}
+
+describe('a client behind a balancer', () => {
+  it('repeats the request of an operator until it reaches a process', async () => {
+    script = [status(502), (response) => response.destroy(), status(503), status(200, '{"applied":true}')];
+    expect(await client.post('/v1/admin/region/remove', {})).toEqual({ applied: true });
+  });
+
+  it('names the admin address if no process is reached', async () => {
+    script = [status(503)];
+    await expect(client.get('/v1/admin/topology')).rejects.toThrow(/status 503.*use its admin address/);
+  });
+
+  it('does not take the response of the balancer for that of a process that runs', async () => {
+    script = [status(503), (response) => response.writeHead(503, { 'atoll-region': 'eu' }).end()];
+    expect([await client.isReady(), await client.isReady()]).toEqual([undefined, false]);
+  });
+
+  it('may repeat a call after an error of the balancer that has a code', async () => {
+    const error = await failureOfRead(status(503, '{"code":"NoHealthyUpstream"}'));
+    expect(error).toMatchObject({ code: 'unavailable', retryable: true });
+  });
+
+  it('does not repeat a call that is too large for the balancer', async () => {
+    expect(await failureOfRead(status(413))).toMatchObject({ code: 'too_large', retryable: false });
+  });
+
+  it('counts only a timeout of the balancer as load on the region', async () => {
+    const errors = [await failureOfRead(status(502)), await failureOfRead(status(503)), await failureOfRead(status(504))];
+    expect(errors.map(wasSentInVain)).toEqual([false, false, true]);
+  });
+});
