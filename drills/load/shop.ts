@@ -14,9 +14,11 @@ const load = {
   'strong reads': (atoll, turn) => atoll.session().payment.read(`p${turn % 20}`, { consistency: 'strong' }),
 } satisfies Readonly<Record<string, Operation<typeof shop>>>;
 
-/** The regions and the load of each drill. */
+/** The regions, as they are in production, and the load of each drill. */
 export const shopUnderLoad = {
   config: new URL('../../apps/demo/tour/atoll.config.ts', import.meta.url),
+  processes: 2,
+  balancer: true,
   perSecond: 40,
   load,
 };

@@ -96,6 +96,8 @@ export interface DevStack extends DatabaseFaults {
 
 /** A stack in the process that started it. */
 export interface OwnedDevStack extends DevStack {
+  /** Sets the port to which the link of the clients of a region leads. Default: `ports.http`. */
+  clientTarget(region: string, port: number): void;
   /** To be called when the service of a region has started or ended. Until it runs again, its clients are refused. */
   serviceRuns(region: string, isRunning: boolean): Promise<void>;
   /** Ends all processes of the stack, and removes its locks and temporary data. May be called more than once. */

@@ -13,6 +13,8 @@ describe('the plan of ports', () => {
     expect(plan.regions['eu']).toEqual({
       http: 7411,
       grpc: 7421,
+      readyHttp: 7481,
+      readyGrpc: 7491,
       clients: 7431,
       postgres: 7441,
       postgresStandby: 7461,

@@ -16,7 +16,10 @@ export const regionsMax = 7;
 export interface RegionPorts {
   readonly http: number;
   readonly grpc: number;
-  /** Leads to `http` through a link that can be cut. */
+  /** The client address, if the region has a balancer. `http` and `grpc` are then its admin address. */
+  readonly readyHttp: number;
+  readonly readyGrpc: number;
+  /** Leads to `http`, or to `readyHttp`, through a link that can be cut. */
   readonly clients: number;
   readonly postgres: number;
   /** Used until the standby is promoted, if there is one. */
@@ -57,6 +60,8 @@ export function planPorts(regions: readonly string[], base: number): PortPlan {
     const ports = {
       http: base + 10 + index,
       grpc: base + 20 + index,
+      readyHttp: base + 80 + index,
+      readyGrpc: base + 90 + index,
       clients: base + 30 + index,
       postgres: base + 40 + index,
       postgresStandby: base + 60 + index,
@@ -78,7 +83,7 @@ export function planPorts(regions: readonly string[], base: number): PortPlan {
   };
 }
 
-/** The port for a debugger of the process `index` (from 0) of the inspected region. There is room for 30. */
+/** The port for a debugger of the process `index` (from 0) of the inspected region. There is room for 10. */
 export function inspectorPort(base: number, index: number): number {
   return base + 70 + index;
 }
@@ -96,6 +101,8 @@ function portsOf(plan: PortPlan): { port: number; use: string }[] {
   const regions = Object.entries(plan.regions).flatMap(([region, ports]) => [
     { port: ports.http, use: `HTTP of ${region}` },
     { port: ports.grpc, use: `gRPC of ${region}` },
+    { port: ports.readyHttp, use: `HTTP of the balancer of ${region}` },
+    { port: ports.readyGrpc, use: `gRPC of the balancer of ${region}` },
     { port: ports.clients, use: `the clients of ${region}` },
     { port: ports.postgres, use: `Postgres of ${region}` },
     { port: ports.postgresStandby, use: `the Postgres standby of ${region}` },

@@ -303,6 +303,8 @@ function assemble(parts: {
       throw new DevStackError('not_found', `a region has the servers postgres and kafka, not ${part}`);
     return found;
   };
+  const clientLink = (region: string): RegionLink | undefined =>
+    links.find(({ from, to }) => from === fromClients && to === region);
   return {
     descriptor,
     regions,
@@ -318,10 +320,12 @@ function assemble(parts: {
     pid: async (region, part) => server(region, part).pid(),
     async grpcTarget(region, port) {
       findRegion(regions, region, descriptor);
-      for (const link of links) if (link.to === region) link.setGrpcTarget({ host: '127.0.0.1', port });
+      for (const link of links)
+        if (link.to === region && link.from !== fromClients) link.setTarget({ host: '127.0.0.1', port });
     },
+    clientTarget: (region, port) => clientLink(region)?.setTarget({ host: '127.0.0.1', port }),
     async serviceRuns(region, isRunning) {
-      await links.find(({ from, to }) => from === fromClients && to === region)?.listen(isRunning);
+      await clientLink(region)?.listen(isRunning);
     },
     stop,
   };

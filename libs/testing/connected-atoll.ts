@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AtollError, type Session } from '@atoll/client';
+import { RequestRefused, type Session } from '@atoll/client';
 import {
   awaitConvergence,
   createRegionClient,
@@ -17,6 +17,8 @@ export interface ConnectedAtoll<D = unknown, Region extends string = string> {
   readonly in: Readonly<Record<Region, Session<D>>>;
   /** The base URL of each region, as `connectAtoll` takes them. */
   readonly regions: Readonly<Record<Region, string>>;
+  /** The admin address of each region, for `atoll status --endpoint`. It also leads to processes that are not ready. */
+  readonly adminRegions: Readonly<Record<Region, string>>;
   /** The access token, if the regions require one. */
   readonly token: string | undefined;
   /**
@@ -48,24 +50,22 @@ const convergedMillisDefault = 30_000;
 const readyPollMillis = 100;
 
 /** Connects to running regions. `close` ends the connections. */
-export function connectRegions<D, Region extends string>(
-  urls: Readonly<Record<Region, string>>,
-  token: string | undefined,
-): {
+export function connectRegions<D, Region extends string>({ regions: urls, adminRegions, token }: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>): {
   readonly atoll: ConnectedAtoll<D, Region>;
+  /** Of the admin addresses. */
   readonly regionClients: readonly RegionClient[];
   readonly close: () => void;
 } {
   const regions = Object.keys(urls) as Region[];
-  const regionClients = regions.map((region) =>
-    createRegionClient({ region, url: urls[region], ...(token !== undefined && { token }) }),
-  );
-  const clients = regionClients.map((client) => combineRegions<D>([client], { nearest: client.region }));
+  const connect = (addresses: typeof urls): readonly RegionClient[] =>
+    regions.map((region) => createRegionClient({ region, url: addresses[region], ...(token !== undefined && { token }) }));
+  const [regionClients, servingClients] = [connect(adminRegions), connect(urls)];
+  const clients = servingClients.map((client) => combineRegions<D>([client], { nearest: client.region }));
   const sessions = Object.fromEntries(
     regions.map((region, index) => [region, clients[index]?.session()]),
   ) as Record<Region, Session<D>>;
-  const clientOf = (name: Region): RegionClient => {
-    const found = regionClients.find(({ region }) => region === name);
+  const clientOf = (name: Region, among = regionClients): RegionClient => {
+    const found = among.find(({ region }) => region === name);
     if (found === undefined)
       throw new Error(`there is no region ${name}; the regions are ${regions.join(', ')}`);
     return found;
@@ -74,6 +74,7 @@ export function connectRegions<D, Region extends string>(
     atoll: {
       in: sessions,
       regions: urls,
+      adminRegions,
       token,
       async converged({ withinMillis = convergedMillisDefault } = {}) {
         const [quarantined] = await awaitConvergence(regionClients, withinMillis);
@@ -82,18 +83,17 @@ export function connectRegions<D, Region extends string>(
       },
       handOver: async (to) => void (await retryRead(() => handOverAll(clientOf(to), regionClients))),
       async join(region) {
-        const client = clientOf(region);
-        await joinRegion(client, { dryRun: false });
-        while ((await client.isReady()) !== true) await sleep(readyPollMillis);
+        await joinRegion(clientOf(region), { dryRun: false });
+        while ((await clientOf(region, servingClients).isReady()) !== true) await sleep(readyPollMillis);
       },
       async remove(region) {
-        const others = regions.filter((one) => one !== region).map(clientOf);
+        const others = regions.filter((one) => one !== region).map((one) => clientOf(one));
         const isRemoved = async (other: RegionClient): Promise<boolean> => {
           try {
             return (await removeRegion(other, { region, dryRun: false })).state === 'removed';
           } catch (error) {
-            // It has just sent heartbeats.
-            if (error instanceof AtollError && error.code === 'precondition_failed') return false;
+            // It has just sent heartbeats, or a process has just started.
+            if (error instanceof RequestRefused && (error.code === 'precondition_failed' || error.retryable)) return false;
             throw error;
           }
         };
@@ -103,7 +103,7 @@ export function connectRegions<D, Region extends string>(
     },
     regionClients,
     close: () => {
-      for (const client of clients) client.close();
+      for (const client of [...clients, ...regionClients]) client.close();
     },
   };
 }

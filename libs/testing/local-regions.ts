@@ -19,6 +19,8 @@ export interface LocalSettings {
   readonly regions: readonly string[];
   readonly latency: string;
   readonly standbys: Standbys;
+  readonly processes: number;
+  readonly balancer: boolean;
   /** Called with each line that `atoll dev` prints for people. */
   readonly onProgress: (line: string) => void;
 }
@@ -38,10 +40,11 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
   program.unref();
   for (const stream of [program.stdin, program.stderr] as unknown as Socket[]) stream.unref();
   const delays = loadDelayMatrix(settings.latency);
-  const urlsAt = (port: 'http' | 'clients'): Readonly<Record<string, string>> =>
+  const urlsAt = (port: 'http' | 'readyHttp' | 'clients'): Readonly<Record<string, string>> =>
     Object.fromEntries(stack.regions.map(({ region, ports }) => [region, `http://127.0.0.1:${ports[port]}`]));
   return {
-    urls: urlsAt('http'),
+    urls: urlsAt(settings.balancer ? 'readyHttp' : 'http'),
+    adminUrls: urlsAt('http'),
     clientUrls: urlsAt('clients'),
     controls: {
       ...stackFaults(stack, attachRegions(stack), () => delays),
@@ -57,11 +60,11 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
 
 type Program = ChildProcessByStdio<Writable, Readable, Readable>;
 
-function startProgram({ config, regions, latency, standbys }: LocalSettings): Program {
+function startProgram({ config, regions, latency, standbys, processes, balancer }: LocalSettings): Program {
   const { file, args, env } = atollProgram([
     ...['--output', 'json', 'dev', '--until-stdin-ends', '--no-watch'],
     ...['--config', config, '--regions', regions.join(), '--latency', latency, '--port-base', '0'],
-    ...['--standbys', standbys],
+    ...['--standbys', standbys, '--processes', String(processes), ...(balancer ? ['--balancer'] : [])],
   ]);
   return spawn(file, args, { env, stdio: ['pipe', 'pipe', 'pipe'] });
 }

@@ -63,6 +63,7 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
     const urls = Object.fromEntries(started.map(({ region, url }) => [region, url]));
     return {
       urls,
+      adminUrls: urls,
       clientUrls: urls,
       token,
       controls: await controlsOf(started, links, containers),

@@ -45,7 +45,9 @@ export interface Regions<Region extends string = string> {
 export interface StartedRegions {
   /** Base URL of each region. */
   readonly urls: Readonly<Record<string, string>>;
-  /** The same, for clients that `cutClients` cuts off. */
+  /** The same, for operators. It also leads to processes that are not ready. */
+  readonly adminUrls: Readonly<Record<string, string>>;
+  /** The same as `urls`, for clients that `cutClients` cuts off. */
   readonly clientUrls: Readonly<Record<string, string>>;
   /** Access token, if the regions require one. */
   readonly token?: string;

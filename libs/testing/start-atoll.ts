@@ -23,6 +23,13 @@ export interface StartOptions<Region extends string = DefaultRegion> {
    * that run as processes.
    */
   readonly standbys?: Standbys;
+  /** Service processes per region. Default 1. Only for regions that run as processes. */
+  readonly processes?: number;
+  /**
+   * Puts a balancer before the processes of each region, with the two addresses of the Helm chart. Without it, all requests go to
+   * the first process. Only for regions that run as processes.
+   */
+  readonly balancer?: boolean;
   /**
    * Runs the regions in containers of this image, not as processes. Needs Docker and the package `testcontainers`. Default:
    * `ATOLL_REGION_IMAGE` of the environment.
@@ -52,6 +59,8 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
   regions = ['us', 'eu', 'ap'] as string[] as Region[],
   latency = 'none',
   standbys = 'none',
+  processes = 1,
+  balancer = false,
   image = process.env['ATOLL_REGION_IMAGE'],
   serverImages,
   onProgress = () => undefined,
@@ -61,9 +70,9 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
     regions,
     onProgress,
   };
-  const { urls, clientUrls, token, controls } =
+  const { urls, adminUrls, clientUrls, token, controls } =
     image === undefined
-      ? await startLocalRegions({ ...settings, latency, standbys })
+      ? await startLocalRegions({ ...settings, latency, standbys, processes, balancer })
       : await startRegionContainers({
           ...settings,
           images: {
@@ -73,10 +82,11 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
             ...serverImages,
           },
         });
-  const { atoll, regionClients, close } = connectRegions<D, Region>(
-    urls as Readonly<Record<Region, string>>,
+  const { atoll, regionClients, close } = connectRegions<D, Region>({
+    regions: urls as Readonly<Record<Region, string>>,
+    adminRegions: adminUrls as Readonly<Record<Region, string>>,
     token,
-  );
+  });
   const stop = async (): Promise<void> => {
     close();
     await controls.stop();

@@ -31,6 +31,7 @@ beforeAll(async () => {
   clients = Object.entries(regions).map(([region, url]) => createRegionClient({ region, url }));
   atoll = {
     regions,
+    adminRegions: regions,
     cut: async () => servers.cut(),
     heal: async () => servers.heal(),
     converged: () => awaitConvergence(clients, apiServerStartMillisMax),

@@ -17,7 +17,7 @@ it(
     const { name, plan } = forcedFailover;
     const progress: string[] = [];
     await using atoll = await startAtollOnSharedKafka<typeof shop>({
-      config: plan.config,
+      ...plan,
       onProgress: (line) => progress.push(line),
     });
     const { stepSeconds, perSecond } = sized({

@@ -105,7 +105,7 @@ it.concurrent(
       firstPort = Number(/^regions: us=.*?:(\d+)$/.exec(line)?.[1] ?? firstPort);
       if (line.endsWith('us is cut off')) break;
     }
-    const stack = findStack(firstPort - 30);
+    const stack = findStack(firstPort - 10);
     await vi.waitFor(
       async () => expect((await stack.link(fromClients, 'us').status()).cut).toBeDefined(),
       millisMax,

@@ -48,6 +48,7 @@ export function addDevOptions(command: Command): Command {
     .addOption(
       new Option('--processes <count>', 'service processes per region').default(1).argParser(readCount),
     )
+    .option('--balancer', 'put a balancer that obeys /readyz before the processes of each region')
     .addOption(
       new Option('--standbys <kind>', 'standby of each Postgres')
         .default('none')

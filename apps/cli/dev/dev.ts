@@ -25,6 +25,7 @@ export interface DevFlags {
   readonly persist?: string;
   readonly portBase: number;
   readonly processes: number;
+  readonly balancer?: boolean;
   readonly standbys: Standbys;
   readonly config?: string;
   readonly inspect?: string;
@@ -33,7 +34,7 @@ export interface DevFlags {
   readonly once?: boolean;
 }
 
-/** Regions that run on this machine, each with a client for its first process. */
+/** Regions that run on this machine, each with a client for its first process, or for its admin address. */
 export interface DevRegions extends RunningRegions {
   readonly clients: readonly RegionClient[];
 }
@@ -78,6 +79,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
     portBase: flags.portBase,
     ...persist,
     processesPerRegion: flags.processes,
+    hasBalancers: flags.balancer === true,
     standbys: flags.standbys,
     program: regionProgram,
     declaration: declaration.module,
@@ -100,7 +102,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       }),
     });
     print('all regions are ready', 0);
-    const addresses = addressesOf(regions, page.url);
+    const addresses = addressesOf(regions, page.url, flags);
     const show = (): void => showAddresses(addresses, output);
     if (onReady === undefined) output.answer(addresses, show);
     else show();
@@ -139,11 +141,8 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   }
 }
 
-function connect({ stack, processes }: RunningRegions): readonly RegionClient[] {
-  return stack.regions.map(({ region }) => {
-    const first = processes.find((one) => one.region === region);
-    return createRegionClient({ region, url: first?.httpUrl ?? '' });
-  });
+function connect({ stack }: RunningRegions): readonly RegionClient[] {
+  return stack.regions.map(({ region, ports }) => createRegionClient({ region, url: `http://127.0.0.1:${ports.http}` }));
 }
 
 /** Creates the directory if it does not exist. */
@@ -183,20 +182,27 @@ interface Addresses {
     readonly postgresUrl: string;
     readonly kafkaBrokers: string;
   })[];
+  /** With `--balancer`: the two base URLs of each region. */
+  readonly balancers: readonly { readonly region: string; readonly clientUrl: string; readonly adminUrl: string }[];
   readonly console: string;
   readonly logDirectory: string;
 }
 
-function addressesOf({ stack, processes }: DevRegions, console: string): Addresses {
+function addressesOf({ stack, processes }: DevRegions, console: string, flags: DevFlags): Addresses {
   const { portBase, logDirectory } = stack.descriptor;
   const regions = processes.map(({ region, name, httpUrl, grpcAddress, inspector }) => {
     const { postgresUrl, kafkaBrokers } = stack.region(region);
     return { region, name, httpUrl, grpcAddress, inspector, postgresUrl, kafkaBrokers: kafkaBrokers.join() };
   });
-  return { portBase, regions, console, logDirectory };
+  const balancers = (flags.balancer === true ? stack.regions : []).map(({ region, ports }) => ({
+    region,
+    clientUrl: `http://127.0.0.1:${ports.readyHttp}`,
+    adminUrl: `http://127.0.0.1:${ports.http}`,
+  }));
+  return { portBase, regions, balancers, console, logDirectory };
 }
 
-function showAddresses({ regions, console, logDirectory }: Addresses, output: Output): void {
+function showAddresses({ regions, balancers, console, logDirectory }: Addresses, output: Output): void {
   output.say();
   output.table({
     columns: ['region', 'HTTP', 'gRPC', 'Postgres', 'Kafka'],
@@ -204,6 +210,13 @@ function showAddresses({ regions, console, logDirectory }: Addresses, output: Ou
       ...[name, httpUrl, grpcAddress, postgresUrl, kafkaBrokers],
     ]),
   });
+  if (balancers.length > 0) {
+    output.say();
+    output.table({
+      columns: ['balancer', 'client address', 'admin address'],
+      rows: balancers.map(({ region, clientUrl, adminUrl }) => [region, clientUrl, adminUrl]),
+    });
+  }
   output.say(`\nPlay  ${console}  cut the links between the regions, and see what becomes of the data`);
   output.say(`API   ${regions[0]?.httpUrl ?? ''}/docs`);
   output.say(`logs  ${logDirectory}`);

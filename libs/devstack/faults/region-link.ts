@@ -41,7 +41,8 @@ export const fromClients = '(clients)';
 
 /** A link between two regions that runs in this process. */
 export interface RegionLink extends LinkControls {
-  setGrpcTarget(target: Address): void;
+  /** Sets where the port for gRPC leads, or in the link of clients that for HTTP. */
+  setTarget(target: Address): void;
   /** Opens or closes the ports. While they are closed, connections are refused. */
   listen(isListening: boolean): Promise<void>;
   close(): Promise<void>;
@@ -127,7 +128,7 @@ async function startLink(
     async listen(isListening) {
       await Promise.all(proxies.map((proxy) => proxy.listen(isListening)));
     },
-    setGrpcTarget: (target) => proxies[1]?.setTarget(target),
+    setTarget: (target) => proxies.at(-1)?.setTarget(target),
     async close() {
       await Promise.all(proxies.map((proxy) => proxy.close()));
     },

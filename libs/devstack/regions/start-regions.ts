@@ -6,8 +6,9 @@ import { inspectorPort, isFree } from '../ports.js';
 import { restartable, type Restartable } from '../processes/restartable.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
+import { startBalancer, type Balancer } from './balancer.js';
 import { serveRegionControls, type RegionControls } from './region-controls.js';
-import { processPorts } from './region-environment.js';
+import { processPorts, type ProcessPorts } from './region-environment.js';
 import { regionKeysFor } from './region-keys.js';
 import {
   regionAddress,
@@ -25,6 +26,8 @@ export interface RegionsOptions {
   /** Gives each Postgres a standby. */
   readonly standbys?: Standbys;
   readonly processesPerRegion: number;
+  /** Puts a balancer before the processes of each region. Clients, operators and other regions then reach them only through it. */
+  readonly hasBalancers?: boolean;
   /** Path of the compiled program of a region process. */
   readonly program: string;
   /** The text of the JavaScript module that declares the entity types. */
@@ -61,6 +64,7 @@ const graceMillis = 1_500;
 
 /** A process of a region, and how to start it again. */
 interface Service extends RegionAddress {
+  readonly ports: ProcessPorts;
   readonly process: Restartable<RegionProcess>;
   /** Stops the process in order. Its exit is not reported. */
   stop(): Promise<void>;
@@ -100,7 +104,8 @@ export async function startRegions(options: RegionsOptions): Promise<RunningRegi
 
 async function startServices(stack: OwnedDevStack, options: RegionsOptions): Promise<RunningRegions> {
   const stopping = new AbortController();
-  const services = planServices(stack, options, stopping.signal);
+  const balancers = new Map<string, Balancer>();
+  const services = planServices(stack, options, { stopping: stopping.signal, balancers });
   const processes = services.map(({ process }) => process);
   for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.once(name, () => {
@@ -112,6 +117,7 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
   const stopServices = async (): Promise<void> => {
     stopping.abort();
     await Promise.allSettled(services.map((one) => one.stop()));
+    await Promise.all([...balancers.values()].map((balancer) => balancer.close()));
   };
   const killedRegions = new Set<string>();
   const restartWith = async (declaration: string): Promise<void> => {
@@ -124,6 +130,8 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
   };
   try {
     await requireInspectorPorts(services);
+    if (options.hasBalancers === true)
+      for (const region of options.regions) balancers.set(region, await balance(stack, region, services));
     writeDeclaration(stack, options.declaration);
     await startAll(services);
     const closeControls = await serveRegionControls(stack, controlsOf(services, killedRegions));
@@ -143,6 +151,16 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
     await stopServices();
     throw error;
   }
+}
+
+function balance(stack: OwnedDevStack, region: string, services: readonly Service[]): Promise<Balancer> {
+  const { http, grpc, readyHttp, readyGrpc } = stack.region(region).ports;
+  stack.clientTarget(region, readyHttp);
+  return startBalancer({
+    processes: services.filter((one) => one.region === region).map(({ ports }) => ports),
+    client: { http: readyHttp, grpc: readyGrpc },
+    admin: { http, grpc },
+  });
 }
 
 async function startAll(services: readonly Service[]): Promise<void> {
@@ -177,16 +195,18 @@ function writeDeclaration(stack: OwnedDevStack, text: string): void {
 function planServices(
   stack: OwnedDevStack,
   options: RegionsOptions,
-  stopping: AbortSignal,
+  { stopping, balancers }: { readonly stopping: AbortSignal; readonly balancers: ReadonlyMap<string, Balancer> },
 ): readonly Service[] {
-  const { regions, persist, processesPerRegion, program, inspect, onStep } = options;
+  const { regions, persist, processesPerRegion, hasBalancers = false, program, inspect, onStep } = options;
   const environment = {
     ...(options.standbys === 'synchronous' && { ATOLL_STANDBY: 'synchronous' }),
     ...options.environment,
   };
   const keys = regionKeysFor(regions, persist);
   const plan = (region: string, index: number): Service => {
-    const ports = processPorts(stack, region, index);
+    // The admin address of a balancer has the ports of the first process.
+    const ports = processPorts(stack, region, hasBalancers ? index + 1 : index);
+    const isTargetOfClients = index === 0 && !hasBalancers;
     if (ports === undefined) {
       throw new DevStackError(
         'bad_option',
@@ -215,10 +235,10 @@ function planServices(
         environment,
       });
       onStep(`start region ${name}`, Math.round(performance.now() - startedAt));
-      // The link for clients leads to the first process.
-      if (index === 0) await stack.serviceRuns(region, true);
+      if (isTargetOfClients) await stack.serviceRuns(region, true);
+      await balancers.get(region)?.probe();
       void started.ended.then(() => {
-        if (index === 0) void stack.serviceRuns(region, false);
+        if (isTargetOfClients) void stack.serviceRuns(region, false);
         if (stopping.aborted || started === stopped) return;
         onStep(`region process ${name} has exited; its log is ${logFile}`, 0);
         const failure = started.failure();
@@ -231,7 +251,7 @@ function planServices(
       stopped = process.running();
       await stopped?.stop(graceMillis);
     };
-    return { ...regionAddress(region, name, ports), inspector, process, stop };
+    return { ...regionAddress(region, name, ports), inspector, ports, process, stop };
   };
   return regions.flatMap((region) =>
     Array.from({ length: processesPerRegion }, (_, index) => plan(region, index)),

@@ -25,6 +25,8 @@ export interface DeployedDrillPlan<D, Region extends string> extends Omit<
 > {
   /** The base URL of each region. */
   readonly regions: Readonly<Record<Region, string>>;
+  /** The admin address of each region, which also leads to processes that are not ready. Default: `regions`. */
+  readonly adminRegions?: Readonly<Record<Region, string>>;
   /** An access token with the role `admin`. */
   readonly token?: string | undefined;
   /**
@@ -96,7 +98,8 @@ async function runLocked<D, Region extends string>(
   if (faults.count > 0) run.say(`${name}: ending the faults of a run that was killed`);
   await faults.endAll();
   const signals = endAtSignals(faults, (line) => run.say(`${name}: ${line}`));
-  const { atoll, close } = connectRegions<D, Region>(plan.regions, plan.token);
+  const { regions, adminRegions = regions, token } = plan;
+  const { atoll, close } = connectRegions<D, Region>({ regions, adminRegions, token });
   try {
     const report = await rehearse({ name, plan: { ...plan, steps: stepsOf(plan, faults) } }, atoll, run.say);
     if (signals.isInterrupted()) throw new Error('the drill was interrupted');

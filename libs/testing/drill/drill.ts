@@ -86,7 +86,7 @@ export function drill<D = unknown, Region extends string = DefaultRegion>(
       say(`${name}: starting the regions, which takes up to a minute; the first start also downloads Kafka`);
       const atoll = await startAtoll<D, Region>(plan);
       say(
-        `regions: ${Object.entries(atoll.regions)
+        `regions: ${Object.entries(atoll.adminRegions)
           .map((entry) => entry.join('='))
           .join(' ')}`,
       );
@@ -150,7 +150,7 @@ const convergedMillisMax = 60_000;
 const stepMillisMax = 600_000;
 
 /** Runs a drill on regions that are running, for example in a test. @throws DrillRefused */
-export async function rehearse<D, Atoll extends Pick<ConnectedAtoll, 'regions' | 'token' | 'converged'>>(
+export async function rehearse<D, Atoll extends Pick<ConnectedAtoll, 'regions' | 'adminRegions' | 'token' | 'converged'>>(
   { name, plan }: { readonly name: string; readonly plan: Rehearsal<D, Atoll> },
   atoll: Atoll,
   say: (line: string) => void = () => undefined,
@@ -165,7 +165,7 @@ export async function rehearse<D, Atoll extends Pick<ConnectedAtoll, 'regions' |
     ]),
   );
   const { token } = atoll;
-  const regions = Object.entries(urls).map(([region, url]) =>
+  const regions = Object.entries<string>(atoll.adminRegions).map(([region, url]) =>
     createRegionClient({ region, url, ...(token !== undefined && { token }) }),
   );
   const closers: (() => unknown)[] = [...clients.values(), ...regions].map((client) => () => client.close());

@@ -1,0 +1,84 @@
+import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { startBalancer } from '@atoll/devstack/regions/balancer.js';
+import { sendRequest } from '../api/http-client.js';
+import { startNginx } from '../api/nginx.js';
+import { requiredProgram } from '../required-program.js';
+import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { until } from './until.js';
+
+const places = [0, 1, 2];
+const writesMin = 2_000;
+/** Longer than the delay and the stop of a process. */
+const graceMillis = 30_000;
+
+let harness: FaultHarness;
+beforeAll(async () => {
+  harness = await openFaultHarness(inject('devStack'), {
+    regions: ['us', 'eu'],
+    processes: { eu: places.length },
+    environment: { ATOLL_STOP_DELAY_SECONDS: '2' },
+  });
+});
+afterAll(() => harness?.close());
+
+it('quorum reads succeed while nginx balances the calls to the other region', async (context) => {
+  const { stack } = harness;
+  const addresses = places.map((place) => harness.service('eu', place).grpcAddress);
+  const nginx = await startNginx(await requiredProgram(context, 'nginx'), addresses);
+  const leadTo = async (port: number): Promise<void> => {
+    await stack.grpcTarget('eu', port);
+    await stack.link('us', 'eu').reset();
+  };
+  context.onTestFinished(() => leadTo(stack.region('eu').ports.grpc).finally(nginx.stop));
+  await leadTo(Number(nginx.address.split(':')[1]));
+  const results: unknown[] = [];
+  while (results.length < 20) {
+    const reading = harness.client('us').read({ type: 'cart', id: `${results.length}` }, { consistency: 'quorum' });
+    results.push(await reading.then(() => 'ok', String));
+  }
+  expect(results).toEqual(Array(20).fill('ok'));
+});
+
+it('no plain write fails while three processes are replaced one after another, and two are then removed', async (context) => {
+  const { readyHttp, readyGrpc } = harness.stack.region('eu').ports;
+  const portOf = (address: string): number => Number(address.split(':').at(-1));
+  const processes = places
+    .map((place) => harness.service('eu', place))
+    .map(({ httpUrl, grpcAddress }) => ({ http: portOf(httpUrl), grpc: portOf(grpcAddress) }));
+  const balancer = await startBalancer({ processes, client: { http: readyHttp, grpc: readyGrpc } });
+  context.onTestFinished(() => balancer.close());
+  await balancer.probe();
+
+  const failures: string[] = [];
+  let sent = 0;
+  let isWriting = true;
+  const write = async (): Promise<void> => {
+    while (isWriting || sent < writesMin) {
+      const request = { method: 'PATCH' as const, url: `/v1/entities/cart/${sent++ % 200}`, body: `{"coupon":"${sent}"}` };
+      const response = await sendRequest(`http://127.0.0.1:${readyHttp}`, request).catch(String);
+      if (typeof response === 'string') failures.push(response);
+      else if (response.status !== 200) failures.push(`${response.status} ${JSON.stringify(response.body)}`);
+    }
+  };
+  const writers = [write(), write()];
+  const stop = async (place: number): Promise<void> => {
+    const process = harness.service('eu', place);
+    await process.stop(graceMillis);
+    expect(process.failure()).toBeUndefined();
+  };
+  try {
+    for (const place of places) {
+      await stop(place);
+      await harness.start('eu');
+      await balancer.probe();
+    }
+    await Promise.all([stop(1), stop(2)]);
+    const sentBefore = sent;
+    await until(() => sent > sentBefore + 200);
+  } finally {
+    isWriting = false;
+    await Promise.all(writers);
+  }
+  console.log(`${failures.length} of ${sent} writes have failed`);
+  expect(failures.slice(0, 10)).toEqual([]);
+});
