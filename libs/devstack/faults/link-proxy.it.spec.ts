@@ -118,7 +118,7 @@ describe('a link without delay', () => {
 
   it('resets the client if the target does not listen', async () => {
     const { link, port } = await linkTo();
-    link.setGrpcTarget({ host: '127.0.0.1', port: await freePort() });
+    link.setTarget({ host: '127.0.0.1', port: await freePort() });
     const near = await dial(port);
     await until(() => near.error !== undefined);
     expect(near.error).toBe('ECONNRESET');
