@@ -50,7 +50,10 @@ export async function startRegion(settings: Settings, log: Log, version: string)
     replaced: replacement.promise,
     async stop() {
       // First, because other processes cannot forward commands to this one when its port is closed.
-      await Promise.race([app.get<Region>(ENGINE).process.leave(), pause(leaveMillisMax, undefined, { ref: false })]);
+      await Promise.race([
+        app.get<Region>(ENGINE).process.leave(),
+        pause(leaveMillisMax, undefined, { ref: false }),
+      ]);
       await app.close();
     },
   };

@@ -2,7 +2,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ConnectedAtoll } from '@atoll/testing';
 
 /** Waits until a region says that it cannot continue with its database. */
-export async function untilStopped(atoll: Pick<ConnectedAtoll, 'adminRegions'>, region: string): Promise<void> {
+export async function untilStopped(
+  atoll: Pick<ConnectedAtoll, 'adminRegions'>,
+  region: string,
+): Promise<void> {
   while ((await problemOf(atoll, region))?.code !== 'database_replaced') await sleep(100);
 }
 
@@ -13,7 +16,10 @@ export async function joinRepeatedly(atoll: Pick<ConnectedAtoll, 'join'>, region
 }
 
 /** Waits until a region that is not ready says how many events its new database lacks. */
-export async function untilFetching(atoll: Pick<ConnectedAtoll, 'adminRegions'>, region: string): Promise<void> {
+export async function untilFetching(
+  atoll: Pick<ConnectedAtoll, 'adminRegions'>,
+  region: string,
+): Promise<void> {
   for (;;) {
     const problem = await problemOf(atoll, region);
     if (/lacks [1-9]\d* events/.test(problem?.detail ?? '')) return;

@@ -10,11 +10,16 @@ type Respond = (response: ServerResponse) => void;
 
 /** What the balancer does with the next requests. The last one repeats. */
 let script: Respond[] = [];
-const balancer = createServer((_request, response) => (script.length > 1 ? script.shift() : script[0])?.(response));
+const balancer = createServer((_request, response) =>
+  (script.length > 1 ? script.shift() : script[0])?.(response),
+);
 let client: RegionClient;
 beforeAll(async () => {
   await once(balancer.listen(0, '127.0.0.1'), 'listening');
-  client = createRegionClient({ region: 'eu', url: `http://127.0.0.1:${(balancer.address() as AddressInfo).port}` });
+  client = createRegionClient({
+    region: 'eu',
+    url: `http://127.0.0.1:${(balancer.address() as AddressInfo).port}`,
+  });
 });
 afterAll(() => {
   client.close();
@@ -59,7 +64,11 @@ describe('a client behind a balancer', () => {
   });
 
   it('counts only a timeout of the balancer as load on the region', async () => {
-    const errors = [await failureOfRead(status(502)), await failureOfRead(status(503)), await failureOfRead(status(504))];
+    const errors = [
+      await failureOfRead(status(502)),
+      await failureOfRead(status(503)),
+      await failureOfRead(status(504)),
+    ];
     expect(errors.map(wasSentInVain)).toEqual([false, false, true]);
   });
 });

@@ -351,9 +351,22 @@ function errorOf({ status, text }: HttpResponse, name: string): Error {
   const detail = `${name}: a balancer or proxy has responded with status ${status}`;
   if (tooLargeStatuses.includes(status)) {
     const refusal = { status, code: 'too_large', title: 'The request is too large', retryable: false };
-    return new RequestRefused({ ...refusal, detail: `${detail}; raise its limit`, requestId: '', region: '', errors: [] });
+    return new RequestRefused({
+      ...refusal,
+      detail: `${detail}; raise its limit`,
+      requestId: '',
+      region: '',
+      errors: [],
+    });
   }
-  return new NoResponse(`${detail}: ${text.replaceAll(/<[^>]*>|\s+/g, ' ').trim().slice(0, 200)}`, true, { proxyStatus: status });
+  return new NoResponse(
+    `${detail}: ${text
+      .replaceAll(/<[^>]*>|\s+/g, ' ')
+      .trim()
+      .slice(0, 200)}`,
+    true,
+    { proxyStatus: status },
+  );
 }
 
 /** Enough to reach a process that runs, if a balancer chooses at random and half of the processes are down. */
@@ -374,7 +387,8 @@ async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
       const isCutOff = code === 'ECONNREFUSED' || code === 'ECONNRESET' || isBadGateway(error);
       if (isCutOff && attempt < processAttemptsMax) continue;
       if (isBadGateway(error))
-        error.message += '. If the region runs, use its admin address, which also leads to processes that are not ready';
+        error.message +=
+          '. If the region runs, use its admin address, which also leads to processes that are not ready';
       throw error;
     }
   }

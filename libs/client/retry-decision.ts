@@ -88,5 +88,7 @@ export function showsRegionDown({ code }: AtollError): boolean {
 
 /** Whether the attempt added load without a result. It counts against the budget of retries. */
 export function wasSentInVain(error: AtollError): boolean {
-  return error.code === 'overloaded' || (error instanceof NoResponse && error.wasSent && !isBadGateway(error));
+  return (
+    error.code === 'overloaded' || (error instanceof NoResponse && error.wasSent && !isBadGateway(error))
+  );
 }

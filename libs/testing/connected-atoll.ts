@@ -50,7 +50,11 @@ const convergedMillisDefault = 30_000;
 const readyPollMillis = 100;
 
 /** Connects to running regions. `close` ends the connections. */
-export function connectRegions<D, Region extends string>({ regions: urls, adminRegions, token }: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>): {
+export function connectRegions<D, Region extends string>({
+  regions: urls,
+  adminRegions,
+  token,
+}: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>): {
   readonly atoll: ConnectedAtoll<D, Region>;
   /** Of the admin addresses. */
   readonly regionClients: readonly RegionClient[];
@@ -58,7 +62,9 @@ export function connectRegions<D, Region extends string>({ regions: urls, adminR
 } {
   const regions = Object.keys(urls) as Region[];
   const connect = (addresses: typeof urls): readonly RegionClient[] =>
-    regions.map((region) => createRegionClient({ region, url: addresses[region], ...(token !== undefined && { token }) }));
+    regions.map((region) =>
+      createRegionClient({ region, url: addresses[region], ...(token !== undefined && { token }) }),
+    );
   const [regionClients, servingClients] = [connect(adminRegions), connect(urls)];
   const clients = servingClients.map((client) => combineRegions<D>([client], { nearest: client.region }));
   const sessions = Object.fromEntries(
@@ -93,7 +99,8 @@ export function connectRegions<D, Region extends string>({ regions: urls, adminR
             return (await removeRegion(other, { region, dryRun: false })).state === 'removed';
           } catch (error) {
             // It has just sent heartbeats, or a process has just started.
-            if (error instanceof RequestRefused && (error.code === 'precondition_failed' || error.retryable)) return false;
+            if (error instanceof RequestRefused && (error.code === 'precondition_failed' || error.retryable))
+              return false;
             throw error;
           }
         };

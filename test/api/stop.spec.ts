@@ -22,9 +22,13 @@ afterAll(async () => {
 it('a process that is about to stop fails its health checks, serves on, and ends each connection after a response', async () => {
   const agent = new Agent({ keepAlive: true });
   const observe = async () => {
-    const types = await new Promise<IncomingMessage>((resolve) => get(`${base}/v1/types`, { agent }, resolve));
+    const types = await new Promise<IncomingMessage>((resolve) =>
+      get(`${base}/v1/types`, { agent }, resolve),
+    );
     types.resume();
-    const check = promisify(client.health['check']!.bind(client.health)) as (request: object) => Promise<unknown>;
+    const check = promisify(client.health['check']!.bind(client.health)) as (
+      request: object,
+    ) => Promise<unknown>;
     return {
       served: types.statusCode,
       connection: types.headers.connection,
@@ -34,9 +38,16 @@ it('a process that is about to stop fails its health checks, serves on, and ends
     };
   };
   const always = { served: 200, livez: 200 };
-  await expect.poll(observe).toEqual({ ...always, connection: 'keep-alive', readyz: 200, health: { status: 'SERVING' } });
+  await expect
+    .poll(observe)
+    .toEqual({ ...always, connection: 'keep-alive', readyz: 200, health: { status: 'SERVING' } });
   servers.at('us').api.announceStop();
-  expect(await observe()).toEqual({ ...always, connection: 'close', readyz: 503, health: { status: 'NOT_SERVING' } });
+  expect(await observe()).toEqual({
+    ...always,
+    connection: 'close',
+    readyz: 503,
+    health: { status: 'NOT_SERVING' },
+  });
 });
 
 it('a process that stops finishes the gRPC calls in progress', async () => {
@@ -48,7 +59,16 @@ it('a process that stops finishes the gRPC calls in progress', async () => {
   await begun.promise;
   const closing = app.close();
   // Until the client has received GOAWAY, and cannot connect again.
-  await expect.poll(() => client.call('getCaller', {}).then(() => 'served', () => 'refused'), { interval: 5 }).toBe('refused');
+  await expect
+    .poll(
+      () =>
+        client.call('getCaller', {}).then(
+          () => 'served',
+          () => 'refused',
+        ),
+      { interval: 5 },
+    )
+    .toBe('refused');
   mayEnd.resolve();
   expect((await response).message).toMatchObject({ region: 'us' });
   await closing;

@@ -33,7 +33,9 @@ it('quorum reads succeed while nginx balances the calls to the other region', as
   await leadTo(Number(nginx.address.split(':')[1]));
   const results: unknown[] = [];
   while (results.length < 20) {
-    const reading = harness.client('us').read({ type: 'cart', id: `${results.length}` }, { consistency: 'quorum' });
+    const reading = harness
+      .client('us')
+      .read({ type: 'cart', id: `${results.length}` }, { consistency: 'quorum' });
     results.push(await reading.then(() => 'ok', String));
   }
   expect(results).toEqual(Array(20).fill('ok'));
@@ -54,7 +56,11 @@ it('no plain write fails while three processes are replaced one after another, a
   let isWriting = true;
   const write = async (): Promise<void> => {
     while (isWriting || sent < writesMin) {
-      const request = { method: 'PATCH' as const, url: `/v1/entities/cart/${sent++ % 200}`, body: `{"coupon":"${sent}"}` };
+      const request = {
+        method: 'PATCH' as const,
+        url: `/v1/entities/cart/${sent++ % 200}`,
+        body: `{"coupon":"${sent}"}`,
+      };
       const response = await sendRequest(`http://127.0.0.1:${readyHttp}`, request).catch(String);
       if (typeof response === 'string') failures.push(response);
       else if (response.status !== 200) failures.push(`${response.status} ${JSON.stringify(response.body)}`);

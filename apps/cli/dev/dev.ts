@@ -142,7 +142,9 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
 }
 
 function connect({ stack }: RunningRegions): readonly RegionClient[] {
-  return stack.regions.map(({ region, ports }) => createRegionClient({ region, url: `http://127.0.0.1:${ports.http}` }));
+  return stack.regions.map(({ region, ports }) =>
+    createRegionClient({ region, url: `http://127.0.0.1:${ports.http}` }),
+  );
 }
 
 /** Creates the directory if it does not exist. */
@@ -183,7 +185,11 @@ interface Addresses {
     readonly kafkaBrokers: string;
   })[];
   /** With `--balancer`: the two base URLs of each region. */
-  readonly balancers: readonly { readonly region: string; readonly clientUrl: string; readonly adminUrl: string }[];
+  readonly balancers: readonly {
+    readonly region: string;
+    readonly clientUrl: string;
+    readonly adminUrl: string;
+  }[];
   readonly console: string;
   readonly logDirectory: string;
 }

@@ -292,7 +292,8 @@ export const settingDefinitions = {
     example: '{ eu: atoll.eu.example.org:7420 }',
     yaml: true,
     schema: perRegion(addresses).default(new Map()),
-    description: 'gRPC addresses of every other region, as reachable from here: its [admin address](balancers.md), or those of its processes',
+    description:
+      'gRPC addresses of every other region, as reachable from here: its [admin address](balancers.md), or those of its processes',
   },
   http: {
     env: 'ATOLL_HTTP',
@@ -311,7 +312,8 @@ export const settingDefinitions = {
     env: 'ATOLL_ADVERTISE',
     example: '127.0.0.1:7420',
     schema: address.optional(),
-    description: 'gRPC address of this process for the other processes of its region, never that of a balancer. Default: `ATOLL_GRPC`',
+    description:
+      'gRPC address of this process for the other processes of its region, never that of a balancer. Default: `ATOLL_GRPC`',
   },
   stopDelaySeconds: {
     env: 'ATOLL_STOP_DELAY_SECONDS',

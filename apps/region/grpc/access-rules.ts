@@ -52,7 +52,13 @@ export interface ClientRulesOptions {
 }
 
 /** Rules of `atoll.v1.Atoll`: a token with the role of the method, and the same limits as for HTTP. */
-export function clientRules({ region, tokens, failures, admission, inProgress }: ClientRulesOptions): ServiceRules {
+export function clientRules({
+  region,
+  tokens,
+  failures,
+  admission,
+  inProgress,
+}: ClientRulesOptions): ServiceRules {
   const identify = ({ metadata, peer }: CallHeaders): Caller => {
     try {
       return tokens.identify(textOf(metadata, 'authorization'));

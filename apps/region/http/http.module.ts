@@ -12,7 +12,15 @@ import type { Region } from '@atoll/engine/region/build-region.js';
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
-import { CERTIFICATES, ENGINE, HOST, OPENAPI, REGION_API, REPORT_ERROR, SETTINGS } from '../injection-tokens.js';
+import {
+  CERTIFICATES,
+  ENGINE,
+  HOST,
+  OPENAPI,
+  REGION_API,
+  REPORT_ERROR,
+  SETTINGS,
+} from '../injection-tokens.js';
 import { AuthenticationFailures } from '../operations/authentication-failures.js';
 import { BearerTokens } from '../operations/bearer-tokens.js';
 import { OperationsModule } from '../operations/operations.module.js';

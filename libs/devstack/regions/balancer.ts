@@ -56,7 +56,9 @@ export async function startBalancer({ processes, client, admin }: BalancerOption
   ]);
   const sockets = new Set<Socket>();
   for (const server of servers)
-    server.on('connection', (socket: Socket) => sockets.add(socket.once('close', () => sockets.delete(socket))));
+    server.on('connection', (socket: Socket) =>
+      sockets.add(socket.once('close', () => sockets.delete(socket))),
+    );
   let isClosed = false;
   const close = async (): Promise<void> => {
     isClosed = true;
@@ -108,7 +110,15 @@ function forwardRequests(next: NextProcess, agent: Agent): RequestListener {
     const { method, url: path } = incoming;
     // `Connection` concerns only one of the two connections.
     const { connection: _ofClient, ...headers } = incoming.headers;
-    const outgoing = request({ host, port, method, path, headers, agent, maxHeaderSize: httpOptions.maxHeaderSize });
+    const outgoing = request({
+      host,
+      port,
+      method,
+      path,
+      headers,
+      agent,
+      maxHeaderSize: httpOptions.maxHeaderSize,
+    });
     outgoing.on('response', (answer) => {
       const { connection: _ofProcess, 'keep-alive': _limits, ...passed } = answer.headers;
       response.writeHead(answer.statusCode ?? 502, passed);

@@ -195,7 +195,10 @@ function writeDeclaration(stack: OwnedDevStack, text: string): void {
 function planServices(
   stack: OwnedDevStack,
   options: RegionsOptions,
-  { stopping, balancers }: { readonly stopping: AbortSignal; readonly balancers: ReadonlyMap<string, Balancer> },
+  {
+    stopping,
+    balancers,
+  }: { readonly stopping: AbortSignal; readonly balancers: ReadonlyMap<string, Balancer> },
 ): readonly Service[] {
   const { regions, persist, processesPerRegion, hasBalancers = false, program, inspect, onStep } = options;
   const environment = {

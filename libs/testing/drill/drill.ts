@@ -150,7 +150,10 @@ const convergedMillisMax = 60_000;
 const stepMillisMax = 600_000;
 
 /** Runs a drill on regions that are running, for example in a test. @throws DrillRefused */
-export async function rehearse<D, Atoll extends Pick<ConnectedAtoll, 'regions' | 'adminRegions' | 'token' | 'converged'>>(
+export async function rehearse<
+  D,
+  Atoll extends Pick<ConnectedAtoll, 'regions' | 'adminRegions' | 'token' | 'converged'>,
+>(
   { name, plan }: { readonly name: string; readonly plan: Rehearsal<D, Atoll> },
   atoll: Atoll,
   say: (line: string) => void = () => undefined,
