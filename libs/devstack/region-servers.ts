@@ -10,8 +10,7 @@ import {
   startPostgres,
   type PostgresServerOptions,
 } from './servers/postgres.js';
-import { prepareKafkaData, startKafka, type KafkaTemplate } from './servers/kafka-broker.js';
-import type { BrokerAddresses } from './servers/kafka-settings.js';
+import { prepareKafkaData, startKafka, type KafkaBrokerOptions } from './servers/kafka-broker.js';
 import type { StackResources } from './processes/stack-resources.js';
 import { descendants, isAlive, isSuspended, signal, type ProcessIdentity } from './processes/processes.js';
 import { restartable } from './processes/restartable.js';
@@ -195,13 +194,14 @@ function postgresPair(
 }
 
 export async function kafkaServer(
-  context: ServerContext & { readonly addresses: BrokerAddresses; readonly template: KafkaTemplate },
+  context: ServerContext & Pick<KafkaBrokerOptions, 'addresses' | 'template' | 'settings'>,
 ): Promise<Server> {
-  const { region, directory, logDirectory, resources, addresses, template } = context;
+  const { region, directory, logDirectory, resources, addresses, template, settings } = context;
   const options = {
     region,
     addresses,
     template,
+    settings,
     resources,
     dataDirectory: join(directory, 'kafka'),
     logFile: join(logDirectory, `${region}-kafka.log`),

@@ -25,6 +25,8 @@ export interface StackOptions {
   readonly persist?: string;
   /** Postgres settings by name. They override those of the stack. */
   readonly postgresSettings?: Readonly<Record<string, string>>;
+  /** Settings of the Kafka brokers by name. They override those of the stack. */
+  readonly kafkaSettings?: Readonly<Record<string, string>>;
   /** Gives each Postgres a standby, for `failOver`. Default: none. */
   readonly standbys?: Standbys;
   /** By region. Or by the environment variables ATOLL_DEV_POSTGRES_<REGION> and ATOLL_DEV_KAFKA_<REGION>. */
@@ -40,6 +42,7 @@ export interface ResolvedStackOptions {
   readonly delays: DelayMatrix;
   readonly persist?: string;
   readonly postgresSettings: Readonly<Record<string, string>>;
+  readonly kafkaSettings: Readonly<Record<string, string>>;
   readonly standbys: Standbys;
   readonly external: Readonly<Record<string, ExternalServers>>;
   readonly progress: Progress;
@@ -65,6 +68,7 @@ export function resolveStackOptions(options: StackOptions): ResolvedStackOptions
     delays: loadDelayMatrix(options.latency ?? 'global'),
     persist: options.persist,
     postgresSettings: options.postgresSettings ?? {},
+    kafkaSettings: options.kafkaSettings ?? {},
     standbys,
     external,
     progress: progressTo(options.onProgress),

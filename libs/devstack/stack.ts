@@ -263,7 +263,8 @@ async function prepareKafkaServers(context: StartContext): Promise<CreateServer>
     const incoming = ports.links.filter(({ to }) => to === region);
     const linkPortFromPeer = Object.fromEntries(incoming.map(({ from, kafka }) => [from, kafka]));
     const addresses = { ports: portsOf(context, region), linkPortFromPeer };
-    return kafkaServer({ ...serverContext(context, region), addresses, template });
+    const settings = context.options.kafkaSettings;
+    return kafkaServer({ ...serverContext(context, region), addresses, template, settings });
   };
 }
 

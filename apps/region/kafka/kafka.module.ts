@@ -3,6 +3,7 @@ import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
 import type { Settings } from '../config/settings.js';
 import { PROCESS_ID, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import { kafkaSettingsOf } from './kafka-settings.js';
 
 /** The Kafka clusters of all regions. The transport loads only the driver that the settings name. */
 @Module({
@@ -25,16 +26,9 @@ export class KafkaModule implements OnModuleInit, OnApplicationShutdown {
 }
 
 function createTransport(settings: Settings, processId: string, telemetry: Telemetry): KafkaTransport {
-  const { region, shards, kafka, kafkaDriver, kafkaSecurity, kafkaReplicationFactor } = settings;
   return new KafkaTransport({
-    driver: kafkaDriver,
-    system: settings.system,
-    region,
-    brokers: Object.fromEntries(kafka),
-    security: Object.fromEntries(kafkaSecurity),
-    ...(kafkaReplicationFactor === undefined ? {} : { replicationFactor: kafkaReplicationFactor }),
-    shards,
-    clientId: processId,
+    ...kafkaSettingsOf(settings, processId),
+    telemetry,
     log: ({ level, message, ...details }) => telemetry.log(level, message, details),
   });
 }

@@ -23,7 +23,7 @@ export interface TopicShape {
   readonly name: string;
   readonly partitions: number;
   readonly replicationFactor: number;
-  /** Topic configuration, applied only when the topic is created. */
+  /** Topic configuration, applied only when the topic is created, and only if the cluster allows it. */
   readonly config: Readonly<Record<string, string>>;
 }
 
@@ -53,6 +53,10 @@ export interface ReaderOptions {
   onRecords(topic: string, partition: number, records: readonly FetchedRecord[], next: bigint): Promise<void>;
   /** Receives the end offset of a partition, which each fetch reports. */
   onEnd(topic: string, partition: number, end: bigint): void;
+  /** A fetch has succeeded, with or without records. */
+  onFetch?(): void;
+  /** A compressed batch is damaged or too large. `onRecords` gets one record without a value for it. */
+  onUnreadable?(): void;
   /** Reading has stopped because of an error. The caller opens another reader. */
   onFailure(error: unknown): void;
 }

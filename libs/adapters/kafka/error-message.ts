@@ -11,3 +11,20 @@ export function messageOf(error: unknown): string {
   const innerMessage = messageOf(inner);
   return message.includes(innerMessage) ? message : `${message.replace(/\.$/, '')}: ${innerMessage}`;
 }
+
+/** The error and all its causes. */
+function causesOf(error: unknown): readonly Error[] {
+  if (!(error instanceof Error)) return [];
+  const inner: readonly unknown[] = 'errors' in error && Array.isArray(error.errors) ? error.errors : [];
+  return [error, ...[...inner, error.cause].flatMap(causesOf)];
+}
+
+/**
+ * The codes of an error and its causes: those of Kafka's protocol, such as `MESSAGE_TOO_LARGE`, which @platformatic/kafka has in
+ * `apiId` and kafkajs in `type`, and those of Node, such as `ECONNREFUSED`.
+ */
+export function codesOf(error: unknown): readonly string[] {
+  return causesOf(error)
+    .flatMap((one) => ['apiId', 'type', 'code'].map((name): unknown => Reflect.get(one, name)))
+    .filter((code) => typeof code === 'string');
+}

@@ -11,7 +11,6 @@ import {
 } from '@atoll/test/integration/kafka-harness.js';
 import { until } from '@atoll/test/integration/until.js';
 import { KafkaTransport } from './kafka-transport.js';
-import { PartitionMismatch } from './topics.js';
 
 let broker: HarnessBroker;
 beforeAll(() => void (broker = new HarnessBroker('ap')));
@@ -21,13 +20,12 @@ describe.each(driverNames)('topics with %s', (driver) => {
   beforeEach(() => void (harness = broker.open(driver)));
   afterEach(() => harness.close());
 
-  it('have one partition per shard; another number is an error that names both', async () => {
+  it('need one partition per shard; too few are an error that names both numbers', async () => {
     const first = new KafkaTransport(harness.settings(harness.reader));
     await first.open();
     await first.open();
     const other = new KafkaTransport({ ...harness.settings(harness.reader), shards: 5 });
-    await expect(other.open()).rejects.toThrow(/has 4 partitions, but there are 5 shards/);
-    await expect(other.open()).rejects.toBeInstanceOf(PartitionMismatch);
+    await other.open();
     const publishing = other.publish(harness.reader, 0, [
       new Writer(harness, harness.reader).createRecord(0),
     ]);
@@ -50,7 +48,7 @@ describe.each(driverNames)('topics with %s', (driver) => {
     await until(() => receiver.hasAllOf(writer));
   });
 
-  it('are read past compressed records, which are not expanded', async () => {
+  it('are read past a compressed record that expands beyond the limit', async () => {
     const { receiver, writer } = await pairIn(harness);
     await writer.publish(writer.createRecords(4));
     await broker.inject(writer.region, 0, new Uint8Array(8 * 1024 * 1024), CompressionTypes.GZIP);

@@ -7,20 +7,16 @@ import {
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
+import type { Operation } from './checks/cluster-state.js';
+import type { ClusterWatch } from './checks/cluster-watch.js';
 import type { Cluster } from './cluster.js';
 import type { KafkaDriver, OffsetRange } from './driver.js';
 import { messageOf } from './error-message.js';
 import { loadDriver } from './load-driver.js';
 import { ProducerConnection } from './producer-connection.js';
-import { limits, type KafkaLog, type KafkaSettings } from './settings.js';
+import { clusterOf, limits, type KafkaLog, type KafkaSettings } from './settings.js';
 import { KafkaSubscription, type StartOffsets } from './subscription.js';
-import {
-  controlTopicOf,
-  controlTopicShape,
-  ensureTopics,
-  eventTopicShape,
-  PartitionMismatch,
-} from './topics.js';
+import { controlTopicOf, ensureTopics, eventTopicShape, topicsIn } from './topics.js';
 import { withTimeout } from '../system/with-timeout.js';
 
 /** The transport over Kafka. It connects on demand, so a process can start while clusters are down. */
@@ -34,6 +30,7 @@ export class KafkaTransport implements Transport {
   readonly #prepared = new Set<string>();
   readonly #preparing = new Map<string, Promise<void>>();
   #subscription: KafkaSubscription | undefined;
+  #watch: ClusterWatch | undefined;
   #isLocalClusterUp = false;
 
   constructor(settings: KafkaSettings) {
@@ -44,44 +41,57 @@ export class KafkaTransport implements Transport {
   }
 
   /**
-   * Creates the missing topics of all regions in the local cluster. If the cluster does not respond in time, this is
-   * logged and the topics are created before the first record is published or read.
+   * Creates the missing topics of all regions in the local cluster, and starts to check all clusters. If the local one fails, the
+   * checks report why, and the topics are created before the first record is published or read.
    *
-   * @throws PartitionMismatch when a topic does not have one partition per shard
+   * @throws PartitionMismatch when a region with more shards has created the topic of this one
    */
   async open(): Promise<void> {
-    const { region, publishMillisMax } = this.#settings;
-    await this.#loading;
-    try {
-      await withTimeout(
-        publishMillisMax ?? limits.publishMillisMax,
-        'checking the topics',
-        this.#prepare(region),
-      );
-      this.#isLocalClusterUp = true;
-    } catch (error) {
-      if (error instanceof PartitionMismatch) throw error;
-      const message = `the local Kafka cluster does not respond: ${messageOf(error)}`;
-      this.#log({ level: 'warn', message, cluster: region, cause: error });
-    }
+    const { region, publishMillisMax = limits.publishMillisMax, telemetry } = this.#settings;
+    const [checks] = await Promise.all([import('./checks/cluster-watch.js'), this.#loading]);
+    this.#isLocalClusterUp = await withTimeout(
+      publishMillisMax,
+      'checking the topics',
+      this.#prepare(region),
+    ).then(
+      () => true,
+      () => false,
+    );
+    if (this.#isLocalClusterUp) await checks.refuseOtherShardCount(this.#settings);
+    if (telemetry) this.#watch ??= new checks.ClusterWatch(this.#settings, telemetry);
   }
 
   async publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
     if (records.length === 0) return;
-    const isLocal = cluster === this.#settings.region;
-    try {
-      await this.#producer(cluster, `${connection}`, this.#ownTopic).publish(records);
-      if (isLocal) this.#isLocalClusterUp = true;
-    } catch (error) {
-      if (isLocal) this.#isLocalClusterUp = false;
-      this.#prepared.delete(cluster); // the topic may have been deleted, or the cluster replaced
-      throw error;
-    }
+    await this.#observe(
+      cluster,
+      'publish',
+      this.#producer(cluster, `${connection}`, this.#ownTopic).publish(records),
+    );
   }
 
   async writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
-    const producer = this.#producer(this.#settings.region, 'control', controlTopicOf(this.#settings.system));
-    await producer.publish([{ shard: 0, key, value, proof: signature }]);
+    const { region, system } = this.#settings;
+    const producer = this.#producer(region, 'control', controlTopicOf(system));
+    await this.#observe(
+      region,
+      'write heartbeats',
+      producer.publish([{ shard: 0, key, value, proof: signature }]),
+    );
+  }
+
+  async #observe(cluster: string, operation: Operation, writing: Promise<void>): Promise<void> {
+    const isLocal = cluster === this.#settings.region;
+    try {
+      await writing;
+      if (isLocal) this.#isLocalClusterUp = true;
+      this.#watch?.succeeded(cluster, operation);
+    } catch (error) {
+      if (isLocal) this.#isLocalClusterUp = false;
+      this.#prepared.delete(cluster); // the topic may have been deleted, or the cluster replaced
+      this.#watch?.failed(cluster, operation, error);
+      throw error;
+    }
   }
 
   async subscribe(
@@ -105,6 +115,7 @@ export class KafkaTransport implements Transport {
       isRestored,
       deliver,
       log: this.#log,
+      watch: this.#watch,
     });
     this.#subscription = subscription;
     await subscription.start();
@@ -122,7 +133,9 @@ export class KafkaTransport implements Transport {
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
-    return (await this.#lastRecordsOf(controlTopicOf(this.#settings.system)))[0];
+    return (await this.#lastRecordsOf(controlTopicOf(this.#settings.system))).find(
+      ({ shard }) => shard === 0,
+    );
   }
 
   async #lastRecordsOf(topic: string): Promise<readonly IncomingRecord[]> {
@@ -135,6 +148,7 @@ export class KafkaTransport implements Transport {
       );
       return await this.#readLastRecords(topic, ranges);
     } catch (cause) {
+      this.#prepared.delete(region);
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
     }
   }
@@ -184,6 +198,7 @@ export class KafkaTransport implements Transport {
   }
 
   async close(): Promise<void> {
+    this.#watch?.stop();
     const producers = [...this.#producers.values()];
     await Promise.all([this.#subscription?.stop(), ...producers.map((producer) => producer.close())]);
     this.#producers.clear();
@@ -199,6 +214,7 @@ export class KafkaTransport implements Transport {
         publishMillisMax: this.#settings.publishMillisMax ?? limits.publishMillisMax,
         ensureTopic: () => this.#prepare(cluster),
         openSender: () => this.#driver.sender(this.#clusterOf(cluster)),
+        onTooLarge: ({ value }) => this.#watch?.recordSkipped(cluster, value.length),
       });
       this.#producers.set(key, producer);
     }
@@ -217,8 +233,6 @@ export class KafkaTransport implements Transport {
       },
       (cause: unknown) => {
         this.#preparing.delete(cluster);
-        if (cause instanceof PartitionMismatch)
-          this.#log({ level: 'error', message: cause.message, cluster, cause });
         throw cause;
       },
     );
@@ -226,17 +240,9 @@ export class KafkaTransport implements Transport {
     return preparing;
   }
 
-  /**
-   * The local cluster gets the topics of all regions, another cluster only the topic of this region. So a region can
-   * publish to a peer that has not started yet.
-   */
   async #createTopics(cluster: string): Promise<void> {
     await this.#loading;
-    const isLocal = cluster === this.#settings.region;
-    const origins = isLocal ? this.#regions() : [this.#settings.region];
-    const shapes = origins.map((origin) => eventTopicShape(this.#settings, origin));
-    if (isLocal) shapes.push(controlTopicShape(this.#settings));
-    return ensureTopics(this.#driver, this.#clusterOf(cluster), shapes);
+    return ensureTopics(this.#driver, this.#clusterOf(cluster), topicsIn(this.#settings, cluster));
   }
 
   get #ownTopic(): string {
@@ -253,8 +259,6 @@ export class KafkaTransport implements Transport {
   }
 
   #clusterOf(region: string): Cluster {
-    const brokers = this.#settings.brokers[region];
-    assert(brokers !== undefined, `the brokers of region ${region} are configured`);
-    return { brokers, ...this.#settings.security?.[region] };
+    return clusterOf(this.#settings, region);
   }
 }

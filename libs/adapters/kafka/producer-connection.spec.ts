@@ -36,6 +36,7 @@ function connect(
     publishMillisMax: 30,
     ensureTopic,
     openSender,
+    onTooLarge: ({ key }) => void log.push(`${key} is left out`),
   });
   return { connection, log };
 }
@@ -72,6 +73,16 @@ describe('ProducerConnection', () => {
     answer();
     await connection.publish([record('c')]);
     expect(log).toEqual(['1 sends a', '1 closes', '2 sends c']);
+  });
+
+  it('repeats a later request on a new connection, instead of failing after the first one each time', async () => {
+    const sent = new Set<number>();
+    // As under a quota: each connection answers one request.
+    const { connection, log } = connect((sender) =>
+      sent.has(sender) ? never : Promise.resolve(void sent.add(sender)),
+    );
+    await connection.publish(['a', 'b'].map((name) => record(name, limits.batchBytesMax - 1000)));
+    expect(log).toEqual(['1 sends a', '1 sends b', '1 closes', '2 sends b']);
   });
 
   it('fails when the topic is not ready in time, and opens no sender later', async () => {

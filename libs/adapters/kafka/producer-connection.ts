@@ -1,7 +1,7 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { TransportUnavailable, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import type { Sender } from './driver.js';
-import { messageOf } from './error-message.js';
+import { codesOf, messageOf } from './error-message.js';
 import { limits } from './settings.js';
 import { withTimeout } from '../system/with-timeout.js';
 
@@ -12,12 +12,17 @@ export interface ProducerConnectionOptions {
   /** Creates the topic if it is missing. All connections to a cluster share this call. */
   readonly ensureTopic: () => Promise<void>;
   readonly openSender: () => Sender;
+  /** The cluster has refused this record for its size, and it is not sent again. */
+  readonly onTooLarge: (record: OutgoingRecord) => void;
 }
 
 /**
  * Publishes to one topic of one cluster, one request at a time. It connects with the first request, and again after a
  * failure. A failed request may still arrive at the cluster: the publisher repeats it, and receivers order and
  * deduplicate events by their sequence numbers.
+ *
+ * A record that is too large for the cluster is left out, because it would hold back all others for ever. Receivers notice the gap,
+ * and fetch its events from a region (PROTOCOL §13).
  */
 export class ProducerConnection {
   readonly #options: ProducerConnectionOptions;
@@ -29,9 +34,9 @@ export class ProducerConnection {
     this.#options = options;
   }
 
-  /** @throws TransportUnavailable after `publishMillisMax` at the latest */
+  /** @throws TransportUnavailable if a request fails, or takes longer than `publishMillisMax` */
   async publish(records: readonly OutgoingRecord[]): Promise<void> {
-    const { cluster, publishMillisMax } = this.#options;
+    const { cluster } = this.#options;
     assert(!this.#isBusy, `a producer connection has one request in flight: ${cluster}`);
     const tooLarge = records.find((record) => record.value.byteLength > limits.recordBytesMax);
     if (tooLarge !== undefined) {
@@ -42,24 +47,44 @@ export class ProducerConnection {
     }
     this.#isBusy = true;
     try {
-      await withTimeout(publishMillisMax, `publishing to ${cluster}`, this.#send(records, ++this.#attempt));
+      for (const [index, request] of splitIntoRequests(records).entries()) {
+        // A quota mutes the connection after a request. If the publisher began again, it would never get past the first one.
+        await this.#sendWhatFits(request).catch((error: unknown) => {
+          if (index === 0) throw error;
+          return this.#sendWhatFits(request);
+        });
+      }
     } catch (cause) {
-      // The connection may be stuck. The next request opens another one.
-      this.#attempt += 1;
-      this.#discardSender();
       throw new TransportUnavailable(`cluster ${cluster}: ${messageOf(cause)}`, { cause });
     } finally {
       this.#isBusy = false;
     }
   }
 
-  async #send(records: readonly OutgoingRecord[], attempt: number): Promise<void> {
-    await this.#options.ensureTopic();
-    for (const request of splitIntoRequests(records)) {
-      if (attempt !== this.#attempt) return; // timed out: a later request uses the connection
-      this.#sender ??= this.#options.openSender();
-      await this.#sender.send(this.#options.topic, request);
+  /** The cluster does not say which record is too large. Halves are sent until it is alone, so others may be stored twice. */
+  async #sendWhatFits(request: readonly OutgoingRecord[]): Promise<void> {
+    const { cluster, publishMillisMax, onTooLarge } = this.#options;
+    try {
+      await withTimeout(publishMillisMax, `publishing to ${cluster}`, this.#send(request, ++this.#attempt));
+    } catch (error) {
+      if (!codesOf(error).some((code) => tooLargeCodes.includes(code))) {
+        // The connection may be stuck. The next request opens another one.
+        this.#attempt += 1;
+        this.#discardSender();
+        throw error;
+      }
+      if (request.length === 1) return request.forEach((record) => onTooLarge(record));
+      const half = Math.ceil(request.length / 2);
+      await this.#sendWhatFits(request.slice(0, half));
+      await this.#sendWhatFits(request.slice(half));
     }
+  }
+
+  async #send(request: readonly OutgoingRecord[], attempt: number): Promise<void> {
+    await this.#options.ensureTopic();
+    if (attempt !== this.#attempt) return; // timed out: a later request uses the connection
+    this.#sender ??= this.#options.openSender();
+    await this.#sender.send(this.#options.topic, request);
   }
 
   #discardSender(): void {
@@ -75,6 +100,9 @@ export class ProducerConnection {
     await withTimeout(limits.closeMillisMax, 'closing a producer', sender.close()).catch(() => undefined);
   }
 }
+
+/** The errors for `max.message.bytes` and `segment.bytes`. */
+const tooLargeCodes = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE'];
 
 /** Upper estimate of the key, proof, offsets and lengths of a record. */
 const envelopeBytes = 512;

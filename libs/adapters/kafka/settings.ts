@@ -1,4 +1,7 @@
-import type { ClusterSecurity } from './cluster.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
+import { kafkaPrefixOf } from '@atoll/engine/ports/transport.js';
+import type { Cluster, ClusterSecurity } from './cluster.js';
 
 export type KafkaDriverName = 'kafkajs' | 'platformatic';
 
@@ -20,9 +23,22 @@ export interface KafkaSettings {
   readonly replicationFactor?: number;
   /** True to also deliver the events of this region. */
   readonly readsOwnTopic?: boolean;
-  /** Time limit of one `publish`, including connecting. */
+  /** Time limit of each request of a `publish`, including connecting. */
   readonly publishMillisMax?: number;
   readonly log?: KafkaLog;
+  /** Receives the problems of the clusters. Absent: the transport does not check them. */
+  readonly telemetry?: Pick<Telemetry, 'report'>;
+}
+
+export function clusterOf({ brokers, security }: KafkaSettings, region: string): Cluster {
+  const addresses = brokers[region];
+  assert(addresses !== undefined, `the brokers of region ${region} are configured`);
+  return { brokers: addresses, ...security?.[region] };
+}
+
+/** The beginning of the names of this region's consumer groups. */
+export function groupPrefixOf({ system, region }: KafkaSettings): string {
+  return `${kafkaPrefixOf(system)}${region}.`;
 }
 
 export interface KafkaLogLine {
@@ -43,8 +59,10 @@ export const limits = {
   batchBytesMax: 1024 * 1024,
   /** The batches of one `publish` share a request up to this size. */
   requestBytesMax: 4 * 1024 * 1024,
-  /** `max.message.bytes` of the topics: one batch with its envelope. */
+  /** `max.message.bytes` of the topics: one batch with its envelope. A compressed batch may expand to this size. */
   topicMessageBytesMax: 4 * 1024 * 1024,
+  /** Records in a compressed batch that is read. Atoll writes at most 2 048 into one, see `splitIntoRequests`. */
+  batchRecordsMax: 4096,
   /** Per partition in a fetch response, so that one cannot delay the others. A larger record is still returned. */
   fetchPartitionBytesMax: 1024 * 1024,
   fetchBytesMax: 8 * 1024 * 1024,

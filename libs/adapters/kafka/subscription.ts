@@ -6,12 +6,13 @@ import {
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
+import type { ClusterWatch } from './checks/cluster-watch.js';
 import type { Cluster } from './cluster.js';
 import { DeliveryQueue } from './delivery-queue.js';
 import type { FetchedRecord, KafkaDriver, OffsetRange, Reader, TopicShape } from './driver.js';
 import { messageOf } from './error-message.js';
 import { limits, type KafkaLog, type KafkaLogLine } from './settings.js';
-import { ensureTopics, originOf, PartitionMismatch } from './topics.js';
+import { ensureTopics, originOf } from './topics.js';
 import { withTimeout } from '../system/with-timeout.js';
 
 export type StartOffsets = Parameters<Transport['subscribe']>[0];
@@ -28,6 +29,8 @@ export interface SubscriptionOptions {
   readonly isRestored: boolean;
   readonly deliver: (records: readonly IncomingRecord[]) => Promise<void>;
   readonly log: KafkaLog;
+  /** Reports why reading fails. */
+  readonly watch: Pick<ClusterWatch, 'failed' | 'succeeded' | 'batchSkipped'> | undefined;
 }
 
 interface OpenReader {
@@ -110,22 +113,27 @@ export class KafkaSubscription implements Subscription {
   }
 
   async #readUntilStopped(): Promise<void> {
-    let hasFailed = false; // logs the first failure and the recovery, not each attempt
+    const { region, watch } = this.#options;
+    let hasFailed = false;
     while (!this.#isStopped) {
       let open: OpenReader | undefined;
       try {
         await this.#queue.untilRoom(); // the queue may be full of records from earlier readers
         const ended = new Promise<ReaderEnd>((resolve) => (this.#endReader = resolve));
-        open = await this.#openReader();
-        this.#isReading = true;
-        this.#onFirstRead();
-        if (hasFailed) this.#log('info', 'reading from the cluster again');
-        hasFailed = false;
+        const fetched = Promise.withResolvers<undefined>();
+        open = await this.#openReader(() => fetched.resolve(undefined));
+        // A cluster that refuses each fetch still lets a reader open.
+        if (!hasFailed || (await Promise.race([ended, fetched.promise])) === undefined) {
+          this.#isReading = true;
+          this.#onFirstRead();
+          watch?.succeeded(region, 'read');
+          hasFailed = false;
+        }
         const end = await ended;
         if (end.kind === 'failed') throw end.error;
       } catch (cause) {
-        const level = cause instanceof PartitionMismatch ? 'error' : hasFailed ? 'debug' : 'warn';
-        this.#log(level, `cannot read from the cluster: ${messageOf(cause)}`, cause);
+        this.#log('debug', `cannot read from the cluster: ${messageOf(cause)}`, cause);
+        watch?.failed(region, 'read', cause);
         hasFailed = true;
       }
       this.#isReading = false;
@@ -143,10 +151,10 @@ export class KafkaSubscription implements Subscription {
     if (this.#isStopped) await closed; // otherwise the next reader opens at once
   }
 
-  async #openReader(): Promise<OpenReader> {
+  async #openReader(onFetch: () => void): Promise<OpenReader> {
     let isAttached = true;
     const detach = (): void => void (isAttached = false);
-    const { driver, cluster, topics } = this.#options;
+    const { driver, cluster, topics, region, watch } = this.#options;
     const names = topics.map((topic) => topic.name);
     const open = async (): Promise<Reader> => {
       await ensureTopics(driver, cluster, topics);
@@ -161,6 +169,8 @@ export class KafkaSubscription implements Subscription {
         },
         onEnd: (topic, partition, end) =>
           void (isAttached && this.#ends.set(partitionKey(topic, partition), end)),
+        onFetch,
+        onUnreadable: () => watch?.batchSkipped(region),
         onFailure: (error) => {
           if (isAttached) this.#endReader({ kind: 'failed', error });
         },
@@ -186,13 +196,17 @@ export class KafkaSubscription implements Subscription {
         this.#next.set(partitionKey(topic, partition), earliest);
       return;
     }
+    const incomplete = new Set<string>();
     for (const { topic, partition, earliest, end } of ranges) {
       const next = this.#next.get(partitionKey(topic, partition)) ?? this.#startOf(earliest, end);
       const exists = next >= earliest && next <= end;
       this.#next.set(partitionKey(topic, partition), exists ? next : earliest);
-      if (!exists)
-        this.#log('warn', `offset ${next} of ${topic}/${partition} does not exist: reading from ${earliest}`);
+      if (!exists) incomplete.add(topic);
     }
+    if (incomplete.size === 0) return;
+    const cause = 'the topic was created again, or its retention has deleted records';
+    const remedy = 'Missing events are fetched from the other regions';
+    this.#log('warn', `reading ${[...incomplete].join(', ')} from the start: ${cause}. ${remedy}`);
   }
 
   /** Where reading begins in a partition without a saved offset. */

@@ -24,10 +24,20 @@ export function eventTopicShape(settings: KafkaSettings, origin: string): TopicS
 }
 
 /** Limited by size, not by time: a region that was stopped for weeks needs its last heartbeat as evidence (PROTOCOL §9). */
-export function controlTopicShape(settings: KafkaSettings): TopicShape {
+function controlTopicShape(settings: KafkaSettings): TopicShape {
   const shape = topicShape(settings, controlTopicOf(settings.system), 1);
   const retention = { 'retention.ms': '-1', 'retention.bytes': String(controlTopicBytes) };
   return { ...shape, config: { ...shape.config, ...retention } };
+}
+
+/**
+ * The topics that this region creates and uses in a cluster. The local cluster gets the topics of all regions, another cluster only
+ * the topic of this region. So a region can publish to a peer that has not started yet.
+ */
+export function topicsIn(settings: KafkaSettings, cluster: string): readonly TopicShape[] {
+  if (cluster !== settings.region) return [eventTopicShape(settings, settings.region)];
+  const events = Object.keys(settings.brokers).map((origin) => eventTopicShape(settings, origin));
+  return [...events, controlTopicShape(settings)];
 }
 
 function topicShape(settings: KafkaSettings, name: string, partitions: number): TopicShape {
@@ -38,29 +48,22 @@ function topicShape(settings: KafkaSettings, name: string, partitions: number): 
     config: {
       'max.message.bytes': String(limits.topicMessageBytesMax),
       'cleanup.policy': 'delete',
-      'compression.type': 'producer', // brokers must not compress: compressed batches are skipped
     },
   };
 }
 
-/** The topic does not have one partition per shard, so nothing can be published to it. */
+/** The partitions of a topic do not fit the number of shards. */
 export class PartitionMismatch extends Error {
   override readonly name = 'PartitionMismatch';
-
-  constructor(
-    readonly topic: string,
-    readonly expected: number,
-    readonly found: number,
-  ) {
-    super(
-      `topic ${topic} has ${found} partitions, but there are ${expected} shards: the number of shards cannot change after creation`,
-    );
-  }
 }
 
-/** @throws PartitionMismatch */
-export function checkPartitions(shape: TopicShape, found: number): void {
-  if (found !== shape.partitions) throw new PartitionMismatch(shape.name, shape.partitions, found);
+/** Further partitions do no harm, because each record names its partition. @throws PartitionMismatch */
+export function checkPartitions(
+  { name, partitions }: Pick<TopicShape, 'name' | 'partitions'>,
+  found: number,
+): void {
+  if (found < partitions)
+    throw new PartitionMismatch(`topic ${name} has ${found} partitions, but there are ${partitions} shards`);
 }
 
 const readyAttemptsMax = 50;
@@ -82,10 +85,13 @@ export async function ensureTopics(
   const names = shapes.map(({ name }) => name);
   for (let attempt = 1; ; attempt += 1) {
     try {
-      await driver.offsetRanges(cluster, names);
+      const ranges = await driver.offsetRanges(cluster, names);
+      // Another process may have created the topic first.
+      for (const shape of shapes)
+        checkPartitions(shape, ranges.filter(({ topic }) => topic === shape.name).length);
       return;
     } catch (error) {
-      if (attempt === readyAttemptsMax) throw error;
+      if (attempt === readyAttemptsMax || error instanceof PartitionMismatch) throw error;
       await new Promise((resolve) => setTimeout(resolve, readyRetryMillis));
     }
   }

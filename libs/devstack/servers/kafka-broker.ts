@@ -25,6 +25,8 @@ export interface KafkaBrokerOptions {
   readonly dataDirectory: string;
   readonly logFile: string;
   readonly template: KafkaTemplate;
+  /** Properties that override those of the stack. */
+  readonly settings?: Readonly<Record<string, string>>;
   readonly resources: StackResources;
 }
 
@@ -58,7 +60,7 @@ export async function startKafka(options: KafkaBrokerOptions): Promise<ServerPro
   mkdirSync(temporary, { recursive: true });
   mkdirSync(dirname(logFile), { recursive: true });
   const properties = join(dataDirectory, 'server.properties');
-  writeFileSync(properties, serverProperties(addresses, join(dataDirectory, 'log')));
+  writeFileSync(properties, serverProperties(addresses, join(dataDirectory, 'log'), options.settings));
   return startServerProcess({
     title: `Kafka of ${region}`,
     kind: 'kafka',

@@ -63,7 +63,11 @@ const timing = {
 };
 
 /** The content of `server.properties` for a broker and controller in one process. */
-export function serverProperties(addresses: BrokerAddresses, logDirectory: string): string {
+export function serverProperties(
+  addresses: BrokerAddresses,
+  logDirectory: string,
+  overrides: Readonly<Record<string, string>> = {},
+): string {
   const listeners = listenersOf(addresses);
   const controllerPort = addresses.ports.kafkaController;
   const at = (name: string, port: number): string => `${name}://127.0.0.1:${port}`;
@@ -84,6 +88,7 @@ export function serverProperties(addresses: BrokerAddresses, logDirectory: strin
     'auto.create.topics.enable': false,
     ...sizes,
     ...timing,
+    ...overrides,
   };
   return Object.entries(properties)
     .map(([name, value]) => `${name}=${value}\n`)

@@ -166,7 +166,7 @@ export class HeartbeatSender {
     const now = clock.monotonicMillis();
     if (this.writingRecord || now - this.recordWrittenAtMillis < timing.heartbeatRecordMillis) return;
     this.recordWrittenAtMillis = now;
-    const value = hashing.utf8(encodeHeartbeatRecord(identity.system, heartbeat));
+    const value = hashing.utf8(encodeHeartbeatRecord(identity, heartbeat));
     this.writingRecord = transport
       .writeControlRecord(heartbeat.process, value, auth.sign(value))
       .catch((error: unknown) => {
@@ -184,17 +184,17 @@ function isJoining(workQueue: WorkQueue, shard: number): boolean {
 
 /**
  * A heartbeat for external consumers of the control topic, as canonical JSON: `{v, kind, system, region, actor,
- * process, number, renewals, shards: {shard: {lastSeq, stored, applied}}}`.
+ * process, number, renewals, shardCount, shards: {shard: {lastSeq, stored, applied}}}`.
  */
 function encodeHeartbeatRecord(
-  system: string,
+  { system, shards: shardCount }: RegionContext['identity'],
   { region, actor, process, number, renewals, shards }: Heartbeat,
 ): string {
   const byShard: Record<string, Json> = {};
   for (const { shard, lastSeq, stored, applied } of shards)
     byShard[String(shard)] = { lastSeq, stored: encodeVector(stored), applied: encodeVector(applied) };
   const head = { v: 1, kind: 'heartbeat', system, region, actor, process, number };
-  return canonicalText({ ...head, renewals: renewals?.count ?? 0, shards: byShard });
+  return canonicalText({ ...head, renewals: renewals?.count ?? 0, shardCount, shards: byShard });
 }
 
 /** Which database wrote a heartbeat record, and how often it had renewed its leases; `undefined` if this region of this system has not signed it. */

@@ -42,7 +42,7 @@ export interface Subscription {
 export interface Transport {
   /**
    * Sends records to the topic of this region in one region's cluster. Resolves when the cluster has
-   * acknowledged all of them. The caller has at most one request in flight per cluster and connection.
+   * acknowledged all of them, except those that are too large for it: receivers fetch these. The caller has at most one request in flight per cluster and connection.
    *
    * @throws TransportUnavailable
    */

@@ -1,25 +1,18 @@
 import { randomUUID } from 'node:crypto';
 import { createRequire } from 'node:module';
-import { setTimeout as sleep } from 'node:timers/promises';
 import './patch-checksum.js';
 import './patch-compression.js';
 import './patch-idle-timer.js';
 import type * as kafkajs from 'kafkajs';
 import type { Admin, Consumer, Producer, SASLOptions } from 'kafkajs';
-import { kafkaPrefixOf, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
+import type { OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { tlsOptionsOf, type Cluster, type ClusterSasl } from '../cluster.js';
 import { withTimeout } from '../../system/with-timeout.js';
-import {
-  asBuffer,
-  proofHeader,
-  type KafkaDriver,
-  type OffsetRange,
-  type Sender,
-  type TopicShape,
-} from '../driver.js';
+import { asBuffer, proofHeader, type KafkaDriver, type OffsetRange, type Sender } from '../driver.js';
+import { readExpanded } from '../compressed-batches.js';
+import { createTopics } from '../platformatic/admin-client.js';
 import { readWithKafkajs } from './kafkajs-reader.js';
-import { limits, type KafkaLog, type KafkaSettings } from '../settings.js';
-import { checkPartitions } from '../topics.js';
+import { groupPrefixOf, limits, type KafkaLog, type KafkaSettings } from '../settings.js';
 
 // Not an import: a bundler would move it above the patches, which would then have no effect.
 const { CompressionTypes, Kafka, logLevel, Partitioners } = createRequire(import.meta.url)(
@@ -46,13 +39,13 @@ export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
     });
 
   return {
-    createTopics: (cluster, shapes) => asAdmin(client(cluster), (admin) => createTopics(admin, shapes)),
+    createTopics: (cluster, shapes) => createTopics(settings.clientId, cluster, shapes),
     offsetRanges: (cluster, topics) => asAdmin(client(cluster), (admin) => offsetRanges(admin, topics)),
     sender: (cluster) => new KafkajsSender(client(cluster)),
     read(cluster, options) {
       const consumer: Consumer = client(cluster).consumer({
         // A new group for each reader: it shares no partitions and does not wait for the session of an earlier member.
-        groupId: `${kafkaPrefixOf(settings.system)}${settings.region}.${randomUUID()}`,
+        groupId: groupPrefixOf(settings) + randomUUID(),
         sessionTimeout: 60_000,
         rebalanceTimeout: limits.openMillisMax,
         heartbeatInterval: 10_000,
@@ -65,7 +58,7 @@ export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
         // The subscription opens another consumer at once, so a failed one does not restart.
         retry: { ...retry, restartOnFailure: () => Promise.resolve(false) },
       });
-      return readWithKafkajs(consumer, options);
+      return readExpanded(options, (expanding) => readWithKafkajs(consumer, expanding));
     },
   };
 }
@@ -94,44 +87,6 @@ async function asAdmin<T>(kafka: kafkajs.Kafka, work: (admin: Admin) => Promise<
     void withTimeout(limits.closeMillisMax, 'closing an admin client', admin.disconnect()).catch(
       () => undefined,
     );
-  }
-}
-
-async function createTopics(admin: Admin, shapes: readonly TopicShape[]): Promise<boolean> {
-  const existing = new Set(await admin.listTopics());
-  const missing = shapes.filter((shape) => !existing.has(shape.name));
-  if (missing.length > 0) {
-    // Another process may have created them meanwhile. The check below reads the result.
-    await admin.createTopics({
-      // kafkajs would fail if the broker does not know the topics yet.
-      waitForLeaders: false,
-      topics: missing.map((shape) => ({
-        topic: shape.name,
-        numPartitions: shape.partitions,
-        replicationFactor: shape.replicationFactor,
-        configEntries: Object.entries(shape.config).map(([name, value]) => ({ name, value })),
-      })),
-    });
-    await waitUntilListed(admin, missing);
-  }
-  const { topics } = await admin.fetchTopicMetadata({ topics: shapes.map((shape) => shape.name) });
-  for (const shape of shapes) {
-    const found = topics.find((topic) => topic.name === shape.name);
-    if (found === undefined) throw new Error(`topic ${shape.name} is not available yet`);
-    checkPartitions(shape, found.partitions.length);
-  }
-  return missing.length > 0;
-}
-
-const listAttemptsMax = 40;
-const listRetryMillis = 50;
-
-/** The controller confirms a new topic a moment before the brokers know it. */
-async function waitUntilListed(admin: Admin, shapes: readonly TopicShape[]): Promise<void> {
-  for (let attempt = 1; attempt <= listAttemptsMax; attempt += 1) {
-    const listed = new Set(await admin.listTopics());
-    if (shapes.every(({ name }) => listed.has(name))) return;
-    await sleep(listRetryMillis);
   }
 }
 
@@ -166,7 +121,7 @@ class KafkajsSender implements Sender {
   async send(topic: string, records: readonly OutgoingRecord[]): Promise<void> {
     this.#connection ??= this.#producer.connect();
     await this.#connection;
-    await this.#producer.send({
+    const acknowledged = await this.#producer.send({
       topic,
       acks: -1,
       timeout: limits.requestMillisMax,
@@ -178,6 +133,9 @@ class KafkajsSender implements Sender {
         headers: { [proofHeader]: asBuffer(record.proof) },
       })),
     });
+    // The topic may have been created again with fewer partitions. kafkajs drops the records of the others without an error.
+    const dropped = records.find(({ shard }) => !acknowledged.some(({ partition }) => partition === shard));
+    if (dropped) throw new Error(`topic ${topic} has no partition ${dropped.shard}`);
   }
 
   close(): Promise<void> {

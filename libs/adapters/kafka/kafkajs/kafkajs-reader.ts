@@ -18,6 +18,7 @@ export async function readWithKafkajs(consumer: Consumer, options: ReaderOptions
     await consumer.disconnect();
   };
 
+  consumer.on(consumer.events.FETCH, () => options.onFetch?.());
   const joined = new Promise<void>((resolve, reject) => {
     consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
       // kafkajs emits this event synchronously, before the first fetch.

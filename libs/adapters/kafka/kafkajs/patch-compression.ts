@@ -1,5 +1,5 @@
 import { createRequire } from 'node:module';
-import { sizeOfBatch, withoutCompressed } from '../compressed-batches.js';
+import { sizeOfBatch, wrapCompressed } from '../compressed-batches.js';
 
 interface Decoder {
   readonly buffer: Buffer;
@@ -25,7 +25,7 @@ if (loaded)
   loaded.exports = (decoder: Decoder): Promise<unknown> => {
     const rest = decoder.buffer.subarray(decoder.offset);
     const size = sizeOfBatch(rest, 0);
-    const replaced = withoutCompressed(rest.subarray(0, size));
+    const replaced = wrapCompressed(rest.subarray(0, size));
     if (!replaced) return decode(decoder);
     decoder.forward(size);
     return decode(new Decoder(replaced));

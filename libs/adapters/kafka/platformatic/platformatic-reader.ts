@@ -40,14 +40,16 @@ export async function readWithPlatformatic(consumer: Consumer, options: ReaderOp
 
   const readFrom = async (node: number): Promise<void> => {
     const led = cursors.filter((cursor) => cursor.leader === node);
-    while (!isClosed) {
+    // The first response comes at once, and shows that the broker allows the fetch.
+    for (let waitMillis = 0; !isClosed; waitMillis = limits.fetchWaitMillis) {
       const response = await consumer.fetch({
         node,
         topics: fetchTopicsOf(led),
         minBytes: 1,
-        maxWaitTime: limits.fetchWaitMillis,
+        maxWaitTime: waitMillis,
         maxBytes: limits.fetchBytesMax,
       });
+      options.onFetch?.();
       if (!isClosed) await processResponse(response, led, options);
     }
   };
@@ -97,19 +99,23 @@ async function processResponse(
       const cursor = cursors.find((one) => one.topicId === topicId && one.partition === partitionIndex);
       if (cursor === undefined) continue;
       options.onEnd(cursor.topic, cursor.partition, highWatermark);
-      if (!records || records.length === 0) continue;
-      const fetched: FetchedRecord[] = [];
-      const from = cursor.next;
-      for (const batch of records) {
-        if ((batch.attributes & controlBatchAttribute) === 0) addRecords(fetched, batch, from);
-        cursor.next = batch.firstOffset + BigInt(batch.lastOffsetDelta) + 1n;
-      }
+      const last = records?.at(-1);
+      if (!records || !last) continue;
+      const fetched = recordsOf(records, cursor.next);
+      cursor.next = last.firstOffset + BigInt(last.lastOffsetDelta) + 1n;
       await options.onRecords(cursor.topic, cursor.partition, fetched, cursor.next);
     }
   }
 }
 
 /** A broker returns whole batches, so the first one may begin before the requested offset `from`. */
+export function recordsOf(batches: readonly RecordsBatch[], from: bigint): FetchedRecord[] {
+  const fetched: FetchedRecord[] = [];
+  for (const batch of batches)
+    if ((batch.attributes & controlBatchAttribute) === 0) addRecords(fetched, batch, from);
+  return fetched;
+}
+
 function addRecords(fetched: FetchedRecord[], batch: RecordsBatch, from: bigint): void {
   for (const record of batch.records) {
     const offset = batch.firstOffset + BigInt(record.offsetDelta);

@@ -1,0 +1,17 @@
+import type { KafkaSettings } from '@atoll/adapters/kafka/settings.js';
+import type { Settings } from '../config/settings.js';
+
+/** @param clientId the name of this process in the logs of the brokers */
+export function kafkaSettingsOf(settings: Settings, clientId: string): KafkaSettings {
+  const { system, region, shards, kafka, kafkaDriver, kafkaSecurity, kafkaReplicationFactor } = settings;
+  return {
+    driver: kafkaDriver,
+    system,
+    region,
+    brokers: Object.fromEntries(kafka),
+    security: Object.fromEntries(kafkaSecurity),
+    ...(kafkaReplicationFactor === undefined ? {} : { replicationFactor: kafkaReplicationFactor }),
+    shards,
+    clientId,
+  };
+}

@@ -1,0 +1,356 @@
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import { clusterOf, groupPrefixOf, type KafkaSettings } from '../settings.js';
+import { asBuffer, type FetchedRecord, type TopicShape } from '../driver.js';
+import { messageOf } from '../error-message.js';
+import {
+  AdminClient,
+  codeName,
+  type Broker,
+  type ClusterMetadata,
+  type TopicMetadata,
+} from '../platformatic/admin-client.js';
+import { controlTopicOf, eventTopicShape, PartitionMismatch, topicsIn } from '../topics.js';
+import { connectionFinding } from './connection-finding.js';
+import { problemOf, type Finding } from './finding.js';
+import { topicFindings, type Right, type TopicFacts } from './topic-findings.js';
+
+/** The result of one check of one cluster. */
+export interface ClusterReport {
+  /** The same for two addresses that lead to one cluster. Absent if the cluster does not respond. */
+  readonly identity?: string;
+  readonly findings: readonly Finding[];
+}
+
+/** Checks the clusters of all regions once, before the first start or later. It writes and creates nothing, and never rejects. */
+export async function checkKafka(settings: KafkaSettings): Promise<readonly DeploymentProblem[]> {
+  const regions = Object.keys(settings.brokers);
+  const reports = new Map(
+    await Promise.all(regions.map(async (region) => [region, await checkCluster(settings, region)] as const)),
+  );
+  return regions.flatMap((region) =>
+    findingsOf(region, reports)
+      // The other region may not have started yet.
+      .filter(({ cause }) => cause !== 'no-heartbeats')
+      // A running region waits for a cluster that is down. A deployment is not ready with one.
+      .map((finding) =>
+        problemOf(region, finding.cause === 'unreachable' ? { ...finding, severity: 'error' } : finding),
+      ),
+  );
+}
+
+/** The findings of a cluster, with those that need a comparison with the other clusters. */
+export function findingsOf(region: string, reports: ReadonlyMap<string, ClusterReport>): readonly Finding[] {
+  const { identity, findings = [] } = reports.get(region) ?? {};
+  const sharing = [...reports.keys()]
+    .filter((one) => identity !== undefined && reports.get(one)?.identity === identity)
+    .sort();
+  if (sharing.length < 2) return findings;
+  const shared: Finding = {
+    cause: 'shared-cluster',
+    severity: 'warning',
+    problem: `the addresses of ${sharing.join(' and ')} in ATOLL_KAFKA lead to the same cluster. Events are stored there twice, and these regions lose their Kafka together`,
+    remedy: 'give each region a cluster of its own, and correct ATOLL_KAFKA',
+  };
+  const others = findings.filter(({ cause }) => cause !== 'foreign-heartbeats' && cause !== 'no-heartbeats');
+  return sharing[0] === region ? [shared, ...others] : others;
+}
+
+/** Checks the cluster of one region, as this region uses it. It writes and creates nothing, and never rejects. */
+export async function checkCluster(settings: KafkaSettings, region: string): Promise<ClusterReport> {
+  const cluster = clusterOf(settings, region);
+  try {
+    return await AdminClient.use(settings.clientId, cluster, (admin) => inspect(admin, settings, region));
+  } catch (error) {
+    return { findings: [await connectionFinding(settings.clientId, cluster, error)] };
+  }
+}
+
+/**
+ * A topic has more partitions than there are shards if an operator has added some, which does no harm, or if another region with
+ * more shards has created it. A region must not accept writes then: no other region could store them.
+ *
+ * @throws PartitionMismatch in the second case
+ */
+export async function refuseOtherShardCount(settings: KafkaSettings): Promise<void> {
+  const { clientId, region, shards } = settings;
+  const { name } = eventTopicShape(settings, region);
+  const { topics } = await AdminClient.use(clientId, clusterOf(settings, region), (admin) =>
+    admin.metadata([name]),
+  ).catch(() => ({ topics: [] }));
+  const partitions = topics[0]?.partitions.length ?? 0;
+  if (partitions <= shards) return;
+  const refuseIn = async (admin: AdminClient): Promise<void> => {
+    const { senders } = await readHeartbeats(
+      admin,
+      settings,
+      await admin.metadata([controlTopicOf(settings.system)]),
+    );
+    const other = senders?.find((one) => one.region !== region && one.shardCount === partitions);
+    if (!other) return;
+    const { problem, remedy } = shardCountFinding(settings, other);
+    throw new PartitionMismatch(`topic ${name} has ${partitions} partitions: ${problem}; ${remedy}`);
+  };
+  const results = await Promise.allSettled(
+    Object.keys(settings.brokers).map((one) => AdminClient.use(clientId, clusterOf(settings, one), refuseIn)),
+  );
+  for (const result of results)
+    if (result.status === 'rejected' && result.reason instanceof PartitionMismatch) throw result.reason;
+}
+
+/** Only the first request has to succeed. Managed services do not support all others, and what is unknown is no finding. */
+async function inspect(admin: AdminClient, settings: KafkaSettings, region: string): Promise<ClusterReport> {
+  const shapes = topicsIn(settings, region);
+  const names = new Set([...shapes.map(({ name }) => name), controlTopicOf(settings.system)]);
+  const metadata = await admin.metadata([...names], { withRights: true });
+  const ownTopic = eventTopicShape(settings, settings.region).name;
+  const [topics, addresses, group] = await Promise.all([
+    checkTopics(admin, settings, shapes, metadata),
+    Promise.all(metadata.brokers.map((broker) => checkAddress(admin, broker, metadata, ownTopic))),
+    region === settings.region ? checkGroup(admin, settings) : [],
+  ]);
+  const misdirected = addresses.filter((finding) => finding !== undefined).slice(0, 1);
+  const traffic = misdirected.length > 0 ? [] : await checkTraffic(admin, settings, region, metadata);
+  // Clusters from one container image can have the same id.
+  const mark = topicIdOf(metadata, ownTopic) ?? metadata.brokers.map(addressOf).sort().join();
+  return {
+    identity: `${metadata.clusterId} ${mark}`,
+    findings: [...misdirected, ...topics, ...group, ...traffic],
+  };
+}
+
+/** Positions in the bits of `topicAuthorizedOperations`. */
+const rightBits = { Read: 3, Write: 4, Describe: 8 } as const;
+
+async function checkTopics(
+  admin: AdminClient,
+  settings: KafkaSettings,
+  shapes: readonly TopicShape[],
+  metadata: ClusterMetadata,
+): Promise<readonly Finding[]> {
+  const withCode = (code: string): readonly TopicShape[] =>
+    shapes.filter(({ name }) => codeName(topicOf(metadata, name)?.errorCode ?? 0) === code);
+  const existing = withCode('NONE').map(({ name }) => name);
+  // Topics are created without their settings if the cluster refuses these.
+  const missing = withCode('UNKNOWN_TOPIC_OR_PARTITION').map((shape) => ({ ...shape, config: {} }));
+  const configs = existing.length > 0 ? await admin.configs(existing).catch(() => undefined) : undefined;
+  const refusals =
+    missing.length === 0
+      ? []
+      : await admin
+          .createTopics(missing, metadata, { validateOnly: true })
+          .catch((error: unknown) =>
+            missing.map(({ name }) => ({ topic: name, code: '', message: messageOf(error) })),
+          );
+
+  const controlTopic = controlTopicOf(settings.system);
+  const isLocal = shapes.some(({ name }) => name === controlTopic);
+  const written = [eventTopicShape(settings, settings.region).name, controlTopic];
+  const facts = shapes.map((shape): TopicFacts => {
+    const topic = topicOf(metadata, shape.name);
+    const config = configs?.get(shape.name);
+    const needed = [
+      ...(isLocal ? ['Read' as const] : []),
+      ...(written.includes(shape.name) ? ['Write' as const] : []),
+    ];
+    const mayNotCreate = refusals.some((one) => one.topic === shape.name && isDenial(one.code));
+    return {
+      shape,
+      isControl: shape.name === controlTopic,
+      denied: [...(mayNotCreate ? ['Create' as const] : []), ...deniedOf(topic, needed)],
+      partitions: (topic?.partitions ?? []).map(({ leaderId, replicaNodes, isrNodes }) => ({
+        hasLeader: leaderId >= 0,
+        replicas: replicaNodes.length,
+        inSync: isrNodes.length,
+      })),
+      config: typeof config === 'object' ? config : isDenial(config) ? 'denied' : new Map(),
+    };
+  });
+  const refused = refusals.filter(({ code }) => !isDenial(code));
+  const creation: Finding = {
+    cause: 'creation',
+    severity: 'error',
+    problem: `the cluster does not create the missing topics ${refused
+      .map(({ topic }) => topic)
+      .sort()
+      .join(', ')}: ${refused[0]?.message}`,
+    remedy:
+      'set ATOLL_KAFKA_REPLICATION_FACTOR to what the cluster allows, or create the topics as docs/reference/kafka.md describes',
+  };
+  return [...topicFindings(facts, metadata.brokers.length), ...(refused.length > 0 ? [creation] : [])];
+}
+
+function isDenial(code: string | undefined): boolean {
+  return code?.endsWith('_AUTHORIZATION_FAILED') === true;
+}
+
+function deniedOf(
+  topic: TopicMetadata | undefined,
+  needed: readonly (keyof typeof rightBits)[],
+): readonly Right[] {
+  if (!topic) return [];
+  if (isDenial(codeName(topic.errorCode))) return ['Describe', ...needed];
+  const has = (right: keyof typeof rightBits): boolean =>
+    ((topic.topicAuthorizedOperations >> rightBits[right]) & 1) === 1;
+  // The topic was described. So a cluster that does not list this right lists none.
+  return has('Describe') ? needed.filter((right) => !has(right)) : [];
+}
+
+/** Clients send their records to the address that a broker advertises, not to the configured one. */
+async function checkAddress(
+  admin: AdminClient,
+  broker: Broker,
+  metadata: ClusterMetadata,
+  topic: string,
+): Promise<Finding | undefined> {
+  const there = await admin.metadata([topic], { broker }).catch(() => undefined);
+  const isSame =
+    there !== undefined &&
+    there.clusterId === metadata.clusterId &&
+    topicIdOf(there, topic) === topicIdOf(metadata, topic);
+  if (isSame) return undefined;
+  return {
+    cause: 'advertised-address',
+    severity: 'error',
+    problem: `broker ${broker.nodeId} advertises the address ${addressOf(broker)}, which ${there ? 'leads to another cluster' : 'cannot be reached'} from here`,
+    remedy:
+      'set advertised.listeners of the broker to an address that this region reaches, and that its certificate has. Or name another listener in ATOLL_KAFKA',
+  };
+}
+
+/** Only kafkajs needs a consumer group. */
+async function checkGroup(admin: AdminClient, settings: KafkaSettings): Promise<readonly Finding[]> {
+  const prefix = groupPrefixOf(settings);
+  if (settings.driver !== 'kafkajs' || (await admin.mayJoinGroup(`${prefix}check`).catch(() => true)))
+    return [];
+  return [
+    {
+      cause: 'rights',
+      severity: 'error',
+      problem: `the account lacks the right Read on the consumer groups ${prefix}*, which the driver kafkajs needs`,
+      remedy: 'add the ACL as docs/reference/kafka.md describes, or set ATOLL_KAFKA_DRIVER=platformatic',
+    },
+  ];
+}
+
+/** Who writes heartbeats to the cluster, and whether it delays requests. These requests come last, because a quota mutes their connection. */
+async function checkTraffic(
+  admin: AdminClient,
+  settings: KafkaSettings,
+  region: string,
+  metadata: ClusterMetadata,
+): Promise<readonly Finding[]> {
+  const { senders, throttleMillis } = await readHeartbeats(admin, settings, metadata).catch(() => ({
+    senders: undefined,
+    throttleMillis: 0,
+  }));
+  const delays =
+    throttleMillis > 0
+      ? [throttleMillis]
+      : await Promise.all(metadata.brokers.map((broker) => admin.writeThrottleMillis(broker).catch(() => 0)));
+  const quota: Finding = {
+    cause: 'quota',
+    severity: 'warning',
+    problem: `a quota of the cluster delays requests by ${Math.max(...delays)} ms, so events arrive late`,
+    remedy:
+      'raise producer_byte_rate, consumer_byte_rate and request_percentage of the account, or the throughput of the managed service',
+  };
+  return [
+    ...(senders ? heartbeatFindings(settings, region, senders) : []),
+    ...(delays.some((millis) => millis > 0) ? [quota] : []),
+  ];
+}
+
+/** The region that has written a heartbeat. Its signature is not verified: a forged one causes only a report. */
+interface Sender {
+  readonly region: string;
+  readonly shardCount: number | undefined;
+}
+
+/** More than one, because two regions may take turns. */
+const heartbeatsRead = 8;
+
+/** `senders`: of the last heartbeats in the control topic, oldest first; `undefined` if they cannot be read. */
+async function readHeartbeats(
+  admin: AdminClient,
+  settings: KafkaSettings,
+  metadata: ClusterMetadata,
+): Promise<{ readonly senders: readonly Sender[] | undefined; readonly throttleMillis: number }> {
+  const topic = topicOf(metadata, controlTopicOf(settings.system));
+  const leaderId = topic?.partitions.find(({ partitionIndex }) => partitionIndex === 0)?.leaderId;
+  const leader = metadata.brokers.find(({ nodeId }) => nodeId === leaderId);
+  if (!topic || !leader) {
+    const isMissing = codeName(topic?.errorCode ?? 0) === 'UNKNOWN_TOPIC_OR_PARTITION';
+    return { senders: isMissing ? [] : undefined, throttleMillis: 0 };
+  }
+  const { records, throttleMillis } = await admin.lastRecords(topic, leader, heartbeatsRead);
+  const senders = records?.flatMap(senderOf).filter(({ region }) => Object.hasOwn(settings.brokers, region));
+  return { senders, throttleMillis };
+}
+
+function senderOf({ value }: FetchedRecord): readonly Sender[] {
+  try {
+    const { region, shardCount } = parseJson(asBuffer(value).toString()) as Record<string, unknown>;
+    return typeof region === 'string'
+      ? [{ region, shardCount: typeof shardCount === 'number' ? shardCount : undefined }]
+      : [];
+  } catch {
+    return [];
+  }
+}
+
+/** A region writes its heartbeats only to the cluster that it reads. */
+function heartbeatFindings(
+  settings: KafkaSettings,
+  region: string,
+  senders: readonly Sender[],
+): readonly Finding[] {
+  const foreign = senders.find((sender) => sender.region !== region);
+  if (foreign)
+    return [
+      {
+        cause: 'foreign-heartbeats',
+        severity: 'warning',
+        problem: `the cluster that ATOLL_KAFKA names for ${region} has recent heartbeats of ${foreign.region}, which uses it as its own. The addresses are swapped in one region`,
+        remedy: 'compare ATOLL_KAFKA of all regions, correct it, and restart the processes',
+      },
+    ];
+  if (region === settings.region) return [];
+  const last = senders.at(-1);
+  if (last)
+    return (last.shardCount ?? settings.shards) === settings.shards
+      ? []
+      : [shardCountFinding(settings, last)];
+  return [
+    {
+      cause: 'no-heartbeats',
+      severity: 'warning',
+      problem: `the cluster that ATOLL_KAFKA names for ${region} has no heartbeat of that region, so ${region} does not read it`,
+      remedy: `start ${region}. If it runs, compare ATOLL_KAFKA and ATOLL_SYSTEM of both regions`,
+    },
+  ];
+}
+
+function shardCountFinding({ region, shards }: KafkaSettings, other: Sender): Finding {
+  return {
+    cause: 'shard-count',
+    severity: 'error',
+    problem: `${other.region} has ${other.shardCount} shards and ${region} has ${shards}, so they cannot store each other's events`,
+    remedy:
+      'set the same ATOLL_SHARDS in all regions, and start the region that changes with an empty database',
+  };
+}
+
+function topicOf({ topics }: ClusterMetadata, name: string): TopicMetadata | undefined {
+  return topics.find((topic) => topic.name === name);
+}
+
+/** Random for each topic. Absent if the topic does not exist, or if the cluster has no ids. */
+function topicIdOf(metadata: ClusterMetadata, name: string): string | undefined {
+  const id = topicOf(metadata, name)?.topicId ?? '';
+  return /[^0-]/.test(id) ? id : undefined;
+}
+
+function addressOf({ host, port }: Broker): string {
+  return `${host}:${port}`;
+}

@@ -1,0 +1,171 @@
+import { codesOf, messageOf } from '../error-message.js';
+import type { Cause, Finding } from './finding.js';
+import { recordSizeFinding } from './topic-findings.js';
+
+export type Operation = 'read' | 'publish' | 'write heartbeats';
+
+/** The restart of a broker, a new topic or a burst of writes causes these for a moment. They are reported when they last. */
+const graceMillis = 10_000;
+const graceMillisOf: Partial<Record<Cause, number>> = {
+  unreachable: graceMillis,
+  'advertised-address': graceMillis,
+  'foreign-heartbeats': graceMillis,
+  creation: graceMillis,
+  replicas: graceMillis,
+  quota: graceMillis,
+  'no-heartbeats': 60_000,
+};
+
+/** Longer than an attempt takes. An operation that is not repeated has ended, for example with the loss of its shard. */
+const failureMillisMax = 20_000;
+
+/** How long a single record is reported that was not published or not read. */
+const incidentMillis = 600_000;
+
+/** An operation that has failed since `sinceMillis`, without a success. */
+interface Failure {
+  readonly sinceMillis: number;
+  readonly lastMillis: number;
+  readonly finding: Finding;
+}
+
+/** Decides what is reported about one cluster, from its checks and from the results of requests. Times are monotonic milliseconds. */
+export class ClusterState {
+  #findings: readonly Finding[] = [];
+  #foundSince = new Map<Cause, number>();
+  #checkedMillis = -Infinity;
+  readonly #failures = new Map<Operation, Failure>();
+  readonly #incidents = new Map<Cause, { readonly atMillis: number; readonly finding: Finding }>();
+
+  checked(findings: readonly Finding[], nowMillis: number): void {
+    const isUnreachable = findings.some(({ cause }) => cause === 'unreachable');
+    // What could not be checked has not ended.
+    const kept = isUnreachable
+      ? this.#findings.filter(({ cause }) => graceMillisOf[cause] === undefined)
+      : [];
+    this.#findings = [...findings, ...kept];
+    this.#foundSince = new Map(
+      this.#findings.map(({ cause }) => [cause, this.#foundSince.get(cause) ?? nowMillis]),
+    );
+    this.#checkedMillis = nowMillis;
+    for (const { cause } of findings) this.#incidents.delete(cause);
+  }
+
+  failed(operation: Operation, error: unknown, nowMillis: number): void {
+    this.#forgetOld(nowMillis);
+    const known = this.#failures.get(operation);
+    // The first text stays, so that the log does not get a line for each way in which a connection fails.
+    const finding = refusalFinding(error) ?? known?.finding ?? failureFinding(operation, error);
+    this.#failures.set(operation, {
+      sinceMillis: known?.sinceMillis ?? nowMillis,
+      lastMillis: nowMillis,
+      finding,
+    });
+  }
+
+  /** @returns whether it had failed before */
+  succeeded(operation: Operation): boolean {
+    if (!this.#failures.delete(operation)) return false;
+    this.#findings = this.#findings.filter(({ cause }) => cause !== 'unreachable');
+    this.#foundSince.delete('unreachable');
+    return true;
+  }
+
+  /** The cluster has refused a record for its size. */
+  recordSkipped(bytes: number, nowMillis: number): void {
+    const problem = `the cluster has refused a record of ${bytes} bytes as too large`;
+    this.#note(recordSizeFinding(problem, 'max.message.bytes'), nowMillis);
+  }
+
+  batchSkipped(nowMillis: number): void {
+    this.#note(
+      {
+        cause: 'unreadable-batch',
+        severity: 'warning',
+        problem:
+          'a compressed batch was skipped, because it is damaged or expands to more than a region writes',
+        remedy: 'find the other client that writes to the topics of Atoll, and remove its right Write',
+      },
+      nowMillis,
+    );
+  }
+
+  /** Whether something does not work, so that the next check should not wait. */
+  isFailing(nowMillis: number): boolean {
+    this.#forgetOld(nowMillis);
+    return this.#failures.size > 0 || this.#findings.some(isBlocking);
+  }
+
+  /** A request that fails is reported only if no check explains it. */
+  reported(nowMillis: number): readonly Finding[] {
+    this.#forgetOld(nowMillis);
+    const lasting = this.#findings.filter(
+      ({ cause }) => this.#checkedMillis - (this.#foundSince.get(cause) ?? 0) >= (graceMillisOf[cause] ?? 0),
+    );
+    const failure = this.#findings.some(isBlocking)
+      ? undefined
+      : [...this.#failures.values()].find(
+          ({ sinceMillis, lastMillis }) => lastMillis - sinceMillis >= graceMillis,
+        );
+    const incidents = [...this.#incidents.values()].map(({ finding }) => finding);
+    return [...lasting, ...(failure ? [failure.finding] : []), ...incidents];
+  }
+
+  #note(finding: Finding, atMillis: number): void {
+    if (!this.#foundSince.has(finding.cause)) this.#incidents.set(finding.cause, { atMillis, finding });
+  }
+
+  #forgetOld(nowMillis: number): void {
+    for (const [operation, { lastMillis }] of this.#failures)
+      if (nowMillis - lastMillis > failureMillisMax) this.#failures.delete(operation);
+    for (const [cause, { atMillis }] of this.#incidents)
+      if (nowMillis - atMillis > incidentMillis) this.#incidents.delete(cause);
+  }
+}
+
+function isBlocking({ cause, severity }: Finding): boolean {
+  return severity === 'error' || cause === 'unreachable';
+}
+
+const tooFewReplicas = {
+  problem: 'the cluster refuses records, because fewer replicas are in sync than min.insync.replicas',
+  remedy: 'start the missing brokers. If all run, set min.insync.replicas below the replication factor',
+};
+
+/** By error code of Kafka's protocol. */
+const refusals: Readonly<Record<string, Pick<Finding, 'problem' | 'remedy'>>> = {
+  INVALID_TIMESTAMP: {
+    problem:
+      'the cluster refuses records, because their timestamp differs too much from the clock of the broker',
+    remedy:
+      'correct the clocks, or raise message.timestamp.before.max.ms and message.timestamp.after.max.ms of the topics',
+  },
+  NOT_ENOUGH_REPLICAS: tooFewReplicas,
+  NOT_ENOUGH_REPLICAS_AFTER_APPEND: tooFewReplicas,
+  INVALID_RECORD: {
+    problem: 'the cluster refuses records as invalid',
+    remedy:
+      'switch off the validation of schemas for the topics of Atoll. The log of the broker names the reason',
+  },
+  TOPIC_AUTHORIZATION_FAILED: {
+    problem: 'the account lacks the right Read or Write on a topic',
+    remedy: 'add the ACLs as docs/reference/kafka.md describes',
+  },
+};
+
+function refusalFinding(error: unknown): Finding | undefined {
+  const refusal = codesOf(error)
+    .map((code) => refusals[code])
+    .find((one) => one !== undefined);
+  return refusal && { cause: 'failure', severity: 'error', ...refusal };
+}
+
+function failureFinding(operation: Operation, error: unknown): Finding {
+  return {
+    cause: 'failure',
+    severity: 'warning',
+    problem: `the brokers respond, but this region cannot ${operation}: ${messageOf(error).replace(/\.$/, '')}`,
+    remedy:
+      'look at the log and the load of the brokers, at the quotas of the account, at socket.request.max.bytes, and at the bandwidth of the network',
+  };
+}

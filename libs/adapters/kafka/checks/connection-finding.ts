@@ -1,0 +1,148 @@
+import { connect as connectTcp, isIP, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
+import { parseBroker } from '@platformatic/kafka';
+import { tlsOptionsOf, type Cluster, type ClusterTls } from '../cluster.js';
+import { codesOf, messageOf } from '../error-message.js';
+import { AdminClient } from '../platformatic/admin-client.js';
+import { mechanisms } from '../platformatic/client-options.js';
+import { limits } from '../settings.js';
+import type { Finding } from './finding.js';
+
+const restart = 'and restart the processes';
+
+/**
+ * Finds out why a cluster does not answer a request. A broker closes the connection without a reason if TLS or SASL does not fit. So this
+ * tries the other ways to connect, without credentials, and names a cause only if one of them gets a response.
+ */
+export async function connectionFinding(
+  clientId: string,
+  cluster: Cluster,
+  error: unknown,
+): Promise<Finding> {
+  if (codesOf(error).includes('SASL_AUTHENTICATION_FAILED'))
+    return security(
+      `the brokers refuse the password of the account ${cluster.sasl?.username} (SASL)`,
+      `correct username and password in ATOLL_KAFKA_SASL, ${restart}`,
+    );
+  const greetings = await Promise.all(
+    cluster.brokers.map(async (address) => ({ address, outcome: await greet(address, cluster.tls) })),
+  );
+  const responding = greetings.find(({ outcome }) => outcome.kind === 'kafka');
+  const findings = responding
+    ? [await saslFinding(clientId, { ...cluster, brokers: [responding.address] })]
+    : await Promise.all(greetings.map(({ address, outcome }) => tlsFinding(address, cluster.tls, outcome)));
+  const isUnknownName = greetings.every(({ outcome }) => outcome.kind === 'unknown-name');
+  return (
+    findings.find((finding) => finding !== undefined) ?? {
+      cause: 'unreachable',
+      severity: 'warning',
+      problem: `no broker responds at ${cluster.brokers.join(', ')}${isUnknownName ? ': the name is not known' : ''}`,
+      remedy: 'start the brokers, repair the network to them, or correct ATOLL_KAFKA',
+    }
+  );
+}
+
+function security(problem: string, remedy: string): Finding {
+  return { cause: 'security', severity: 'error', problem, remedy };
+}
+
+async function saslFinding(clientId: string, { sasl, ...anonymous }: Cluster): Promise<Finding | undefined> {
+  const offered = await AdminClient.use(clientId, anonymous, (admin) => admin.saslMechanisms()).catch(
+    () => undefined,
+  );
+  if (offered === undefined) return undefined;
+  if (offered.length === 0)
+    return (
+      sasl &&
+      security(
+        'ATOLL_KAFKA_SASL has credentials, but this listener of the brokers has no SASL',
+        `name the listener with SASL in ATOLL_KAFKA, or take this cluster out of ATOLL_KAFKA_SASL, ${restart}`,
+      )
+    );
+  const list = offered.join(', ');
+  const usable = Object.entries(mechanisms).flatMap(([own, name]) => (offered.includes(name) ? [own] : []));
+  if (usable.length === 0)
+    return security(
+      `the brokers require credentials with a SASL mechanism that Atoll does not support: ${list}`,
+      'enable SCRAM, PLAIN or client certificates on a listener of the brokers, and name it in ATOLL_KAFKA',
+    );
+  const remedy = `set ATOLL_KAFKA_SASL with the mechanism ${usable.join(' or ')}, ${restart}`;
+  if (!sasl) return security(`the brokers require credentials (SASL with ${list}), and none are set`, remedy);
+  if (usable.includes(sasl.mechanism)) return undefined;
+  return security(`the brokers do not accept the SASL mechanism ${sasl.mechanism}, but ${list}`, remedy);
+}
+
+/** @param outcome of a greeting with the configured `tls` */
+async function tlsFinding(
+  address: string,
+  tls: ClusterTls | undefined,
+  outcome: Outcome,
+): Promise<Finding | undefined> {
+  if (outcome.kind === 'untrusted')
+    return security(
+      `the TLS certificate of ${address} is not accepted: ${outcome.reason}`,
+      `name the authority that signs it as ca in ATOLL_KAFKA_TLS, ${restart}. The certificate must be valid now, and have the host name of ATOLL_KAFKA`,
+    );
+  if (outcome.kind === 'alert')
+    return security(
+      `${address} refuses the TLS handshake, and probably requires ${tls?.cert ? 'another' : 'a'} client certificate`,
+      `set cert and key in ATOLL_KAFKA_TLS to a valid certificate that the brokers trust, ${restart}`,
+    );
+  if (outcome.kind !== 'closed' && outcome.kind !== 'other-protocol') return undefined;
+  const { kind } = await greet(address, tls ? undefined : {});
+  if (tls && kind === 'kafka')
+    return security(
+      `ATOLL_KAFKA_TLS is set, but ${address} has no TLS`,
+      `name the listener with TLS in ATOLL_KAFKA, or take this cluster out of ATOLL_KAFKA_TLS, ${restart}`,
+    );
+  if (!tls && (kind === 'kafka' || kind === 'untrusted' || kind === 'alert'))
+    return security(`${address} requires TLS`, `set ATOLL_KAFKA_TLS for this cluster, ${restart}`);
+  if (outcome.kind === 'closed') return undefined;
+  return security(`the server at ${address} is no Kafka broker`, `correct ATOLL_KAFKA, ${restart}`);
+}
+
+type Outcome =
+  /** `alert`: the server has ended TLS with an error. `silent`: no connection, or no response in time. */
+  | { readonly kind: 'kafka' | 'other-protocol' | 'alert' | 'closed' | 'unknown-name' | 'silent' }
+  | { readonly kind: 'untrusted'; readonly reason: string };
+
+const correlationId = 0x61746f6c;
+
+/** Asks for the versions of the protocol, which a broker tells without credentials. Never rejects. */
+async function greet(address: string, tls: ClusterTls | undefined): Promise<Outcome> {
+  const { host, port } = parseBroker(address);
+  // Its length, the key of ApiVersions, version 0, room for the correlation id, no client id.
+  const request = Buffer.from([0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff]);
+  request.writeUInt32BE(correlationId, 8);
+  let socket: Socket | undefined;
+  const outcome = await new Promise<Outcome>((resolve) => {
+    const name = isIP(host) === 0 ? { servername: host } : {};
+    const opened = tls
+      ? connectTls({ host, port, ...name, ...tlsOptionsOf(tls) })
+      : connectTcp({ host, port });
+    socket = opened;
+    opened.setTimeout(limits.connectMillisMax, () => resolve({ kind: 'silent' }));
+    opened.once(tls ? 'secureConnect' : 'connect', () => opened.write(request));
+    let received = Buffer.alloc(0);
+    opened.on('data', (bytes: Buffer) => {
+      received = Buffer.concat([received, bytes]);
+      if (received.length >= 8)
+        resolve({ kind: received.readUInt32BE(4) === correlationId ? 'kafka' : 'other-protocol' });
+    });
+    opened.on('close', () => resolve({ kind: 'closed' }));
+    opened.on('error', (error) => {
+      const isUntrusted = 'authorizationError' in opened && Boolean(opened.authorizationError);
+      resolve(isUntrusted ? { kind: 'untrusted', reason: messageOf(error) } : outcomeOf(error));
+    });
+  }).catch(outcomeOf);
+  socket?.destroy();
+  return outcome;
+}
+
+function outcomeOf(error: unknown): Outcome {
+  const [code = ''] = codesOf(error);
+  if (code === 'ENOTFOUND') return { kind: 'unknown-name' };
+  if (code === 'ECONNRESET' || code === 'EPIPE') return { kind: 'closed' };
+  if (code.includes('_ALERT_')) return { kind: 'alert' };
+  return { kind: code.startsWith('ERR_SSL_') ? 'other-protocol' : 'silent' };
+}

@@ -1,0 +1,33 @@
+import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+
+/** What can be wrong with a cluster. docs/reference/kafka.md has the assumption behind each. */
+export type Cause =
+  | 'unreachable'
+  | 'security'
+  | 'rights'
+  | 'settings-unknown'
+  | 'advertised-address'
+  | 'shared-cluster'
+  | 'foreign-heartbeats'
+  | 'no-heartbeats'
+  | 'shard-count'
+  | 'creation'
+  | 'too-few-partitions'
+  | 'added-partitions'
+  | 'record-size'
+  | 'compaction'
+  | 'retention'
+  | 'one-replica'
+  | 'replicas'
+  | 'quota'
+  | 'unreadable-batch'
+  | 'failure';
+
+/** A problem of one cluster. */
+export interface Finding extends Omit<DeploymentProblem, 'subject'> {
+  readonly cause: Cause;
+}
+
+export function problemOf(region: string, { severity, problem, remedy }: Finding): DeploymentProblem {
+  return { subject: `Kafka of ${region}`, severity, problem, remedy };
+}

@@ -1,0 +1,155 @@
+import type { TopicShape } from '../driver.js';
+import { limits } from '../settings.js';
+import type { Finding } from './finding.js';
+
+export type Right = 'Describe' | 'Read' | 'Write' | 'Create';
+
+/** What a cluster says about a topic that this region uses. */
+export interface TopicFacts {
+  readonly shape: TopicShape;
+  readonly isControl: boolean;
+  /** The rights that this region needs and lacks. */
+  readonly denied: readonly Right[];
+  /** Empty if the topic does not exist. */
+  readonly partitions: readonly PartitionFacts[];
+  /** Empty if the cluster does not describe settings. */
+  readonly config: ReadonlyMap<string, string | null | undefined> | 'denied';
+}
+
+export interface PartitionFacts {
+  readonly hasLeader: boolean;
+  readonly replicas: number;
+  readonly inSync: number;
+}
+
+/** What is wrong with the topics in one cluster. Topics with the same cause share a finding. */
+export function topicFindings(topics: readonly TopicFacts[], brokers: number): readonly Finding[] {
+  const existing = topics.filter(({ partitions }) => partitions.length > 0);
+  const events = existing.filter(({ isControl }) => !isControl);
+  const findings: Finding[] = [];
+  const add = (
+    affected: readonly TopicFacts[],
+    describe: (names: string, first: TopicFacts) => Finding,
+  ): void => {
+    if (affected[0]) findings.push(describe(affected.map(({ shape }) => shape.name).join(', '), affected[0]));
+  };
+
+  add(
+    topics.filter(({ denied }) => denied.length > 0),
+    () => rightsFinding(topics),
+  );
+  add(
+    existing.filter(({ config }) => config === 'denied'),
+    (names) => ({
+      cause: 'settings-unknown',
+      severity: 'warning',
+      problem: `the settings of ${names} are not checked, because the account lacks the right DescribeConfigs`,
+      remedy: 'add an ACL that allows DescribeConfigs on these topics',
+    }),
+  );
+  add(
+    events.filter(({ shape, partitions }) => partitions.length < shape.partitions),
+    (names, { shape, partitions }) => ({
+      cause: 'too-few-partitions',
+      severity: 'error',
+      problem: `${names}: ${partitions.length} partitions, but there are ${shape.partitions} shards. Regions fetch these events from each other`,
+      remedy: `if ATOLL_SHARDS is the same in all regions, add partitions with kafka-topics.sh --alter --partitions ${shape.partitions}. Otherwise correct it, and start the region with an empty database`,
+    }),
+  );
+  add(
+    events.filter(({ shape, partitions }) => partitions.length > shape.partitions),
+    (names, { shape, partitions }) => ({
+      cause: 'added-partitions',
+      severity: 'warning',
+      problem: `${names}: ${partitions.length} partitions for ${shape.partitions} shards. The further partitions stay empty`,
+      remedy:
+        'nothing has to be done if ATOLL_SHARDS is the same in all regions. To end this warning, delete the topic while the regions have converged, and let Atoll create it again',
+    }),
+  );
+  for (const setting of ['max.message.bytes', 'segment.bytes'])
+    add(
+      events.filter((topic) => numberOf(topic, setting) < limits.topicMessageBytesMax),
+      (names, first) =>
+        recordSizeFinding(
+          `${names}: ${setting} is ${numberOf(first, setting)}, which is less than a large write needs`,
+          setting,
+        ),
+    );
+  add(
+    events.filter((topic) => settingOf(topic, 'cleanup.policy')?.includes('compact')),
+    (names) => ({
+      cause: 'compaction',
+      severity: 'warning',
+      problem: `${names}: cleanup.policy has compact, so Kafka deletes events that have the same key. A region fetches them from the others, but a restore of all regions loses them`,
+      remedy: 'set cleanup.policy=delete with kafka-configs.sh',
+    }),
+  );
+  add(
+    existing.filter((topic) => topic.isControl && isLimitedByTime(topic)),
+    (names, { shape }) => ({
+      cause: 'retention',
+      severity: 'warning',
+      problem: `${names}: retention.ms deletes the last heartbeat of a stopped region, which is evidence when its Postgres starts again`,
+      remedy: `set retention.ms=-1 and retention.bytes=${shape.config['retention.bytes']} with kafka-configs.sh`,
+    }),
+  );
+  add(
+    existing.filter(({ partitions }) => brokers > 1 && partitions.some(({ replicas }) => replicas === 1)),
+    (names) => ({
+      cause: 'one-replica',
+      severity: 'warning',
+      problem: `${names}: the replication factor is 1, so the restart of one broker interrupts Kafka`,
+      remedy:
+        'add replicas with kafka-reassign-partitions.sh, and set ATOLL_KAFKA_REPLICATION_FACTOR for new topics',
+    }),
+  );
+  add(existing.filter(lacksReplicas), (names) => ({
+    cause: 'replicas',
+    severity: 'warning',
+    problem: `${names}: a partition has no leader, or fewer replicas in sync than min.insync.replicas`,
+    remedy: 'start the missing brokers. If all run, set min.insync.replicas below the replication factor',
+  }));
+  return findings;
+}
+
+export function recordSizeFinding(problem: string, setting: string): Finding {
+  return {
+    cause: 'record-size',
+    severity: 'warning',
+    problem: `${problem}. Such a write is not published. Regions fetch it from each other, which delays its shard`,
+    remedy: `set ${setting} of the event topics to ${limits.topicMessageBytesMax} or more, with kafka-configs.sh`,
+  };
+}
+
+function rightsFinding(topics: readonly TopicFacts[]): Finding {
+  const lacking = topics.filter(({ denied }) => denied.length > 0);
+  const list = [...Map.groupBy(lacking, ({ denied }) => denied.join(' and '))]
+    .map(([rights, same]) => `${rights} on ${same.map(({ shape }) => shape.name).join(', ')}`)
+    .join('; ');
+  const needsCreate = lacking.some(({ denied }) => denied.includes('Create'));
+  return {
+    cause: 'rights',
+    severity: 'error',
+    problem: `${needsCreate ? 'topics are missing, and ' : ''}the account lacks rights: ${list}`,
+    remedy: `add the ACLs ${needsCreate ? 'or create the topics, ' : ''}as docs/reference/kafka.md describes`,
+  };
+}
+
+function settingOf({ config }: TopicFacts, name: string): string | undefined {
+  return (config === 'denied' ? undefined : config.get(name)) ?? undefined;
+}
+
+/** `NaN` if the setting is not known, so that each comparison is false. */
+function numberOf(topic: TopicFacts, name: string): number {
+  return Number(settingOf(topic, name));
+}
+
+function isLimitedByTime(topic: TopicFacts): boolean {
+  return numberOf(topic, 'retention.ms') >= 0 && settingOf(topic, 'cleanup.policy') !== 'compact';
+}
+
+function lacksReplicas(topic: TopicFacts): boolean {
+  return topic.partitions.some(
+    ({ hasLeader, inSync }) => !hasLeader || inSync < numberOf(topic, 'min.insync.replicas'),
+  );
+}

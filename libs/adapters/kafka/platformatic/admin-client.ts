@@ -1,0 +1,261 @@
+import { promisify } from 'node:util';
+import './patch-compression.js';
+import {
+  Base,
+  ConfigResourceTypes,
+  kGetApi,
+  kGetBootstrapConnection,
+  kGetConnection,
+  ListOffsetTimestamps,
+  ProduceAcks,
+  protocolErrorsCodesById,
+  ResponseError,
+  type API,
+  type Connection,
+  type createTopicsV7,
+  type describeConfigsV4,
+  type fetchV17,
+  type heartbeatV4,
+  type listOffsetsV9,
+  type metadataV12,
+  type produceV11,
+  type saslHandshakeV1,
+} from '@platformatic/kafka';
+import type { Cluster } from '../cluster.js';
+import { expand } from '../compressed-batches.js';
+import type { FetchedRecord, TopicShape } from '../driver.js';
+import { limits } from '../settings.js';
+import { checkPartitions } from '../topics.js';
+import { andClose, clientOptions, ignoreLateErrors } from './client-options.js';
+import { recordsOf } from './platformatic-reader.js';
+
+export type ClusterMetadata = metadataV12.MetadataResponse;
+export type TopicMetadata = metadataV12.MetadataResponseTopic;
+export type Broker = metadataV12.MetadataResponseBroker;
+
+/** Why a cluster does not create a topic. */
+export interface CreationRefusal {
+  readonly topic: string;
+  /** Of Kafka's protocol, such as `POLICY_VIOLATION`. */
+  readonly code: string;
+  readonly message: string;
+}
+
+/** The arguments and the response of each request, in its latest version. The library takes the same ones for all versions. */
+interface Requests {
+  Metadata: [metadataV12.MetadataRequest, ClusterMetadata];
+  CreateTopics: [createTopicsV7.CreateTopicsRequest, createTopicsV7.CreateTopicsResponse];
+  DescribeConfigs: [describeConfigsV4.DescribeConfigsRequest, describeConfigsV4.DescribeConfigsResponse];
+  ListOffsets: [listOffsetsV9.ListOffsetsRequest, listOffsetsV9.ListOffsetsResponse];
+  Fetch: [fetchV17.FetchRequest, fetchV17.FetchResponse];
+  Produce: [Required<produceV11.ProduceRequest>, produceV11.ProduceResponse];
+  Heartbeat: [Required<heartbeatV4.HeartbeatRequest>, heartbeatV4.HeartbeatResponse];
+  SaslHandshake: [saslHandshakeV1.SaslHandshakeRequest, saslHandshakeV1.SaslHandshakeResponse];
+}
+
+/** The first version of Fetch that names a topic by its id. */
+const fetchByIdVersion = 13;
+
+/** The name of an error code of Kafka's protocol; `NONE` for 0. */
+export function codeName(code: number): string {
+  return protocolErrorsCodesById[code] ?? `error ${code}`;
+}
+
+/**
+ * Describes and creates topics, for both drivers. The admin clients of the libraries do not show the rights of an account, and they
+ * ask for all topics of the cluster, so they fail while any foreign partition has no leader.
+ *
+ * Methods reject if a broker does not respond. What a broker refuses is in their results.
+ */
+export class AdminClient {
+  readonly #client: Base;
+
+  private constructor(clientId: string, cluster: Cluster) {
+    this.#client = ignoreLateErrors(new Base({ ...clientOptions(clientId, cluster), retries: 0 }));
+  }
+
+  /** Connects with the first request, and closes the connections after the work. */
+  static use<T>(clientId: string, cluster: Cluster, work: (admin: AdminClient) => Promise<T>): Promise<T> {
+    const admin = new AdminClient(clientId, cluster);
+    return andClose(admin.#client, () => work(admin));
+  }
+
+  /** @param broker absent: the first configured address that accepts a connection */
+  metadata(
+    topics: readonly string[],
+    { withRights = false, broker }: { withRights?: boolean; broker?: Broker } = {},
+  ): Promise<ClusterMetadata> {
+    return this.#request('Metadata', broker, [...topics], false, withRights);
+  }
+
+  /** A topic that exists is no refusal. With `validateOnly`, nothing is created. */
+  async createTopics(
+    shapes: readonly TopicShape[],
+    { brokers, controllerId }: ClusterMetadata,
+    { validateOnly = false } = {},
+  ): Promise<readonly CreationRefusal[]> {
+    // The first versions of the request cannot validate.
+    if (validateOnly && (await this.#api('CreateTopics')).version === 0) return [];
+    const topics = shapes.map(({ name, partitions, replicationFactor, config }) => ({
+      name,
+      numPartitions: partitions,
+      replicationFactor,
+      assignments: [],
+      configs: Object.entries(config).map(([name, value]) => ({ name, value })),
+    }));
+    const request = async (broker?: Broker): Promise<readonly CreationRefusal[]> =>
+      (await this.#request('CreateTopics', broker, topics, limits.requestMillisMax, validateOnly)).topics
+        .map(({ name, errorCode, errorMessage }) => {
+          const code = codeName(errorCode);
+          return { topic: name, code, message: errorMessage?.replace(/\.$/, '') || code };
+        })
+        .filter(({ code }) => code !== 'NONE' && code !== 'TOPIC_ALREADY_EXISTS');
+    const refusals = await request();
+    // Only brokers with KRaft pass the request on.
+    if (!refusals.some(({ code }) => code === 'NOT_CONTROLLER')) return refusals;
+    return request(brokers.find(({ nodeId }) => nodeId === controllerId));
+  }
+
+  /** By topic: its settings, including those that it inherits from the broker, or the code of the refusal. */
+  async configs(
+    topics: readonly string[],
+  ): Promise<ReadonlyMap<string, ReadonlyMap<string, string | null | undefined> | string>> {
+    const resources = topics.map((resourceName) => ({
+      resourceType: ConfigResourceTypes.TOPIC,
+      resourceName,
+    }));
+    const { results } = await this.#request('DescribeConfigs', undefined, resources, false, false);
+    return new Map(
+      results.map(({ resourceName, errorCode, configs }) => [
+        resourceName,
+        errorCode === 0 ? new Map(configs.map(({ name, value }) => [name, value])) : codeName(errorCode),
+      ]),
+    );
+  }
+
+  /** The last records of the first partition, or `undefined` if they cannot be read, and the delay by a quota on fetches. */
+  async lastRecords(
+    { name, topicId }: TopicMetadata,
+    leader: Broker,
+    count: number,
+  ): Promise<{ readonly records: readonly FetchedRecord[] | undefined; readonly throttleMillis: number }> {
+    const offsetAt = async (timestamp: bigint): Promise<bigint> => {
+      const partitions = [{ partitionIndex: 0, currentLeaderEpoch: -1, timestamp }];
+      const { topics } = await this.#request('ListOffsets', leader, -1, 0, [
+        { name: name ?? '', partitions },
+      ]);
+      return topics[0]?.partitions[0]?.offset ?? -1n;
+    };
+    const earliest = await offsetAt(ListOffsetTimestamps.EARLIEST);
+    const wanted = (await offsetAt(ListOffsetTimestamps.LATEST)) - BigInt(count);
+    const fetchOffset = wanted > earliest ? wanted : earliest;
+    const bytesMax = limits.fetchPartitionBytesMax;
+    const partition = {
+      partition: 0,
+      fetchOffset,
+      partitionMaxBytes: bytesMax,
+      currentLeaderEpoch: -1,
+      lastFetchedEpoch: -1,
+    };
+    const id = (await this.#api('Fetch')).version < fetchByIdVersion ? (name ?? '') : topicId;
+    const topics = [{ topicId: id, partitions: [partition] }];
+    const [noWait, noSession] = [[0, 0] as const, [0, -1] as const];
+    const response = await this.#request(
+      'Fetch',
+      leader,
+      ...noWait,
+      bytesMax,
+      0,
+      ...noSession,
+      topics,
+      [],
+      '',
+    );
+    const found = response.responses[0]?.partitions[0];
+    const fetched = found?.errorCode === 0 ? recordsOf(found.records ?? [], fetchOffset) : undefined;
+    // Only one record of each batch is kept, so that compressed ones cannot add up.
+    const records = fetched?.slice(-count).flatMap((record) => expand(record)?.slice(-1) ?? []);
+    return { records, throttleMillis: response.throttleTimeMs };
+  }
+
+  /** The delay by a quota on writes. The request has no records. If there is a delay, the connection is silent for that time. */
+  async writeThrottleMillis(broker: Broker): Promise<number> {
+    const response = await this.#request(
+      'Produce',
+      broker,
+      ProduceAcks.LEADER,
+      limits.requestMillisMax,
+      [],
+      {},
+    );
+    return response.throttleTimeMs;
+  }
+
+  /** A broker checks the right before it finds that the group has no such member. */
+  async mayJoinGroup(groupId: string): Promise<boolean> {
+    const { errorCode } = await this.#request('Heartbeat', undefined, groupId, 0, 'none', null);
+    return codeName(errorCode) !== 'GROUP_AUTHORIZATION_FAILED';
+  }
+
+  /** The SASL mechanisms of the listener, if it names any; none if it has no SASL. The broker then closes the connection. */
+  async saslMechanisms(): Promise<readonly string[] | undefined> {
+    const { errorCode, mechanisms } = await this.#request('SaslHandshake', undefined, 'NONE');
+    return mechanisms.length > 0 || codeName(errorCode) === 'ILLEGAL_SASL_STATE' ? mechanisms : undefined;
+  }
+
+  async #request<Name extends keyof Requests>(
+    name: Name,
+    broker: Broker | undefined,
+    ...request: Requests[Name][0]
+  ): Promise<Requests[Name][1]> {
+    const api = await this.#api(name);
+    const connection = await promisify<Connection | undefined>((done) =>
+      broker ? this.#client[kGetConnection](broker, done) : this.#client[kGetBootstrapConnection](done),
+    )();
+    try {
+      return await api.async(connection as Connection, ...request);
+    } catch (error) {
+      if (error instanceof ResponseError) return error.response as Requests[Name][1];
+      throw error;
+    }
+  }
+
+  /** The latest version of a request that both sides know. */
+  #api<Name extends keyof Requests>(name: Name): Promise<API<Requests[Name][0], Requests[Name][1]>> {
+    return new Promise((resolve, reject) =>
+      this.#client[kGetApi]<Requests[Name][0], Requests[Name][1]>(name, (error, api) =>
+        api ? resolve(api) : reject(error),
+      ),
+    );
+  }
+}
+
+/** A managed service may forbid settings. Each is optional, and the checks report what follows from a missing one. */
+function isRefusedSetting({ code }: CreationRefusal): boolean {
+  return code === 'POLICY_VIOLATION' || code === 'INVALID_CONFIG';
+}
+
+/** See `KafkaDriver.createTopics`. */
+export function createTopics(
+  clientId: string,
+  cluster: Cluster,
+  shapes: readonly TopicShape[],
+): Promise<boolean> {
+  return AdminClient.use(clientId, cluster, async (admin) => {
+    const metadata = await admin.metadata(shapes.map(({ name }) => name));
+    const missing = shapes.filter((shape) => {
+      const found = metadata.topics.find(({ name }) => name === shape.name);
+      const code = found ? codeName(found.errorCode) : 'UNKNOWN_TOPIC_OR_PARTITION';
+      if (code === 'UNKNOWN_TOPIC_OR_PARTITION') return true;
+      if (code !== 'NONE') throw new Error(`topic ${shape.name} is not available: ${code}`);
+      checkPartitions(shape, found?.partitions.length ?? 0);
+      return false;
+    });
+    if (missing.length === 0) return false;
+    const refusals = await admin.createTopics(missing, metadata);
+    const plain = missing.map((shape) => ({ ...shape, config: {} }));
+    const [refusal] = refusals.some(isRefusedSetting) ? await admin.createTopics(plain, metadata) : refusals;
+    if (refusal) throw new Error(`topic ${refusal.topic} cannot be created: ${refusal.message}`);
+    return true;
+  });
+}

@@ -1,0 +1,505 @@
+import { execFile, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { Admin as QuotaAdmin } from '@platformatic/kafka';
+import type { Admin } from 'kafkajs';
+import { afterAll, beforeAll, describe, expect, inject, it, vi, type TestContext } from 'vitest';
+import { checkKafka } from '@atoll/adapters/kafka/checks/check-kafka.js';
+import type { ClusterSecurity } from '@atoll/adapters/kafka/cluster.js';
+import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
+import { createTopics } from '@atoll/adapters/kafka/platformatic/admin-client.js';
+import type { KafkaSettings } from '@atoll/adapters/kafka/settings.js';
+import { controlTopicOf } from '@atoll/adapters/kafka/topics.js';
+import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
+import { DeploymentProblems, type DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import { kafkaPrefixOf, topicOf, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
+import { freePort } from '../../api/free-port.js';
+import { sendRequest } from '../../api/http-client.js';
+import { build } from '../../build.js';
+import { nameOf, Receiver } from '../../contracts/transport-harness.js';
+import { compiledModule, repositoryRoot } from '../../paths.js';
+import { driverNames } from '../kafka-harness.js';
+import { OwnDatabase } from '../own-database.js';
+import {
+  certificate,
+  connectAdmin,
+  login,
+  startSecuredBroker,
+  type SecuredBroker,
+} from './secured-broker.js';
+
+// Most tests only wait, for the next check or for a problem to last.
+vi.setConfig({ maxConcurrency: 12 });
+
+const shards = 2;
+/** The cluster of us. That of eu is a broker of the shared stack. */
+let broker: SecuredBroker;
+let otherCluster: string;
+
+beforeAll(async () => {
+  otherCluster = inject('devStack').regions[0]?.kafkaBrokers[0] ?? '';
+  [broker] = await Promise.all([startSecuredBroker(otherCluster), build()]);
+}, 300_000);
+afterAll(() => broker.stop());
+
+/** A broker learns of a new topic, setting or right a moment after the request that made it. */
+const eventually = <T>(check: () => T | Promise<T>): Promise<T> =>
+  vi.waitFor(check, { timeout: 100_000, interval: 250 });
+
+/** The settings of us in a new system, which has topics of its own. */
+function newSystem(more: Partial<KafkaSettings> = {}): KafkaSettings & { readonly system: string } {
+  const system = `s${randomBytes(4).toString('hex')}`;
+  const brokers = { us: [broker.addresses.plain] };
+  return { driver: 'platformatic', region: 'us', brokers, shards, clientId: system, ...more, system };
+}
+
+const secured = (address: string, security: ClusterSecurity = {}): Partial<KafkaSettings> => ({
+  brokers: { us: [address] },
+  security: { us: security },
+});
+const withLogin = (): Partial<KafkaSettings> => secured(broker.addresses.sasl, { sasl: login });
+const textOf = ({ severity, problem, remedy }: DeploymentProblem): string =>
+  `${severity}: ${problem}: ${remedy}`;
+const matching = (patterns: readonly RegExp[]): readonly unknown[] =>
+  patterns.map((pattern) => expect.stringMatching(pattern));
+
+function expectProblems(settings: KafkaSettings, ...patterns: readonly RegExp[]): Promise<void> {
+  return eventually(async () => expect((await checkKafka(settings)).map(textOf)).toEqual(matching(patterns)));
+}
+
+async function createTopic(
+  topic: string,
+  config: Record<string, string>,
+  numPartitions = shards,
+  admin: Admin = broker.admin,
+): Promise<void> {
+  const configEntries = Object.entries(config).map(([name, value]) => ({ name, value }));
+  await admin.createTopics({ waitForLeaders: false, topics: [{ topic, numPartitions, configEntries }] });
+  await eventually(async () => expect(await admin.listTopics()).toContain(topic));
+}
+const largeEnough = { 'max.message.bytes': '4194304' };
+
+/** A transport that checks its clusters, and the warnings and errors that it logs. */
+async function open({ onTestFinished }: TestContext, settings: KafkaSettings) {
+  const logged: string[] = [];
+  const log = (level: string, message: string): void =>
+    void (/warn|error/.test(level) && logged.push(message));
+  const telemetry = new DeploymentProblems(log);
+  const transport = new KafkaTransport({
+    ...settings,
+    telemetry,
+    log: ({ level, message }) => log(level, message),
+  });
+  onTestFinished(() => transport.close());
+  await transport.open();
+  const reports = (...patterns: readonly RegExp[]): Promise<void> =>
+    eventually(() => expect(telemetry.current.map(textOf)).toEqual(matching(patterns)));
+  const publish = (...records: readonly OutgoingRecord[]): Promise<void> =>
+    transport.publish('us', 0, records);
+  return { transport, logged, reports, publish };
+}
+
+function record(name: string, shard = 0, bytes = name.length): OutgoingRecord {
+  const value = Buffer.alloc(bytes);
+  value.write(name);
+  return { shard, key: name, value, proof: Buffer.from(`proof of ${name}`) };
+}
+
+async function readOwnTopic(transport: KafkaTransport, system: string): Promise<Receiver> {
+  const receiver = new Receiver();
+  const offsets = [0, 1].map((partition) => ({ topic: topicOf('us', system), partition, offset: '0' }));
+  await transport.subscribe(offsets, receiver.deliver);
+  return receiver;
+}
+
+/** Processes of the real program, in a new system. */
+async function programs(
+  { onTestFinished, onTestFailed }: TestContext,
+  kafka: Readonly<Record<string, string>>,
+) {
+  const { system } = newSystem();
+  const regions = Object.keys(kafka);
+  const keys = createRegionKeys(regions);
+  const pairs = (entries: readonly (readonly [string, string])[]): string =>
+    entries.map((entry) => entry.join('=')).join(';');
+  const grpc = await Promise.all(
+    regions.map(async (region) => [region, `127.0.0.1:${await freePort()}`] as const),
+  );
+  async function prepare(region: string, driver: string) {
+    const database = await OwnDatabase.create(inject('devStack'), 'us');
+    onTestFinished(() => database.drop());
+    const address = `127.0.0.1:${await freePort()}`;
+    const http = `http://${address}`;
+    const env = {
+      PATH: process.env.PATH,
+      NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE,
+      ATOLL_SYSTEM: system,
+      ATOLL_REGION: region,
+      ATOLL_SHARDS: String(shards),
+      ATOLL_POSTGRES_URL: database.url,
+      ATOLL_KAFKA: pairs(Object.entries(kafka)),
+      ATOLL_KAFKA_DRIVER: driver,
+      ...(regions.length > 1 && { ATOLL_PEERS: pairs(grpc.filter(([name]) => name !== region)) }),
+      ATOLL_HTTP: address,
+      ATOLL_GRPC: new Map(grpc).get(region),
+      ATOLL_CONFIG: compiledModule('api/declaration.js'),
+      ...keyEnvironment(region, keys),
+    };
+    const get = (url: string) => sendRequest(http, { method: 'GET', url });
+    return {
+      get,
+      write: (id: string, value: string) =>
+        sendRequest(http, {
+          method: 'PATCH',
+          url: `/v1/entities/record/${id}`,
+          body: JSON.stringify({ value }),
+        }),
+      metrics: async () => (await fetch(`${http}/metrics`)).text(),
+      untilReady: () => eventually(async () => expect((await get('/readyz')).status).toBe(200)),
+      status: () =>
+        new Promise<{ failed: boolean; text: string }>((resolve) => {
+          const args = [join(repositoryRoot, 'bin', 'atoll.js'), 'status', '--endpoint', `${region}=${http}`];
+          execFile(process.execPath, args, (error, out, err) =>
+            resolve({ failed: error !== null, text: out + err }),
+          );
+        }),
+      start(more: Readonly<Record<string, string>> = {}) {
+        const main = join(repositoryRoot, 'apps', 'region', 'dist', 'bundle', 'main.js');
+        const child = spawn(process.execPath, [main], {
+          env: { ...env, ...more },
+          stdio: ['ignore', 'ignore', 'pipe'],
+        });
+        const exited = once(child, 'close');
+        const stop = async (signal: NodeJS.Signals): Promise<void> => void (child.kill(signal), await exited);
+        onTestFinished(() => stop('SIGKILL'));
+        const lines: string[] = [];
+        createInterface({ input: child.stderr }).on('line', (line) => lines.push(line));
+        onTestFailed(() => console.error(lines.join('\n')));
+        return { stop, complaints: () => lines.filter((line) => /"level":"(warn|error)"/.test(line)) };
+      },
+    };
+  }
+  return { system, prepare };
+}
+
+describe.concurrent('Kafka', () => {
+  it('with its default size limit, compression and added partitions delays no write of the program for ever', async (context) => {
+    const { system, prepare } = await programs(context, { us: broker.addresses.plain, eu: otherCluster });
+    const other = await connectAdmin(otherCluster);
+    context.onTestFinished(() => other.disconnect());
+    await createTopic(
+      topicOf('us', system),
+      { 'compression.type': 'lz4', 'max.message.bytes': '1048588' },
+      shards,
+      other,
+    );
+    await createTopic(topicOf('eu', system), { 'compression.type': 'lz4', ...largeEnough });
+    const [us, eu] = [await prepare('us', 'platformatic'), await prepare('eu', 'kafkajs')];
+    const first = us.start();
+    eu.start();
+    await Promise.all([us.untilReady(), eu.untilReady()]);
+
+    const large = 'x'.repeat(1_048_500);
+    for (const [id, value] of [
+      ['large', large],
+      ['a', 'A'],
+      ['b', 'B'],
+      ['c', 'C'],
+    ] as const)
+      await eventually(async () => expect((await us.write(id, value)).status).toBe(200));
+    await eventually(async () => expect((await eu.write('d', 'D')).status).toBe(200));
+    await eventually(async () =>
+      expect((await eu.get('/v1/entities/record/large')).body.value.value === large).toBe(true),
+    );
+    await eventually(async () => expect((await us.get('/v1/entities/record/d')).status).toBe(200));
+    await eventually(async () => {
+      const metrics = await us.metrics();
+      expect(
+        Number(/^atoll_events_published_total\{.*to="eu".*\} (\d+)$/m.exec(metrics)?.[1]),
+      ).toBeGreaterThanOrEqual(4);
+      expect(metrics).toMatch(/^atoll_publish_backlog\{.*to="eu".*\} 0$/m);
+    });
+
+    await broker.admin.createPartitions({ topicPartitions: [{ topic: topicOf('us', system), count: 5 }] });
+    const about = (pattern: RegExp): readonly string[] =>
+      first.complaints().filter((line) => pattern.test(line));
+    await eventually(() => expect(about(/5 partitions for 2 shards/)).toHaveLength(1));
+    expect(about(/max\.message\.bytes is 1048588/)).toHaveLength(1);
+    for (const region of [us, eu])
+      expect(await region.metrics()).not.toMatch(/^atoll_records_refused_total\{.*\} [1-9]/m);
+
+    await first.stop('SIGINT');
+    us.start();
+    await us.untilReady();
+    await eventually(async () =>
+      expect((await us.status()).text).toMatch(
+        /(?=.*5 partitions for 2 shards)(?=.*max\.message\.bytes is 1048588)/s,
+      ),
+    );
+  });
+
+  it('that requires credentials is named once in the log of the program, and in its status', async (context) => {
+    const us = await (await programs(context, { us: broker.addresses.plain })).prepare('us', 'platformatic');
+    const first = us.start();
+    await us.untilReady();
+    await first.stop('SIGINT');
+    const second = us.start({ ATOLL_KAFKA: `us=${broker.addresses.sasl}` });
+    await us.untilReady();
+    await eventually(async () =>
+      expect(await us.status()).toEqual({
+        failed: true,
+        text: expect.stringMatching(/require credentials.*ATOLL_KAFKA_SASL/s),
+      }),
+    );
+    expect(second.complaints().filter((line) => /kafka|cluster/i.test(line))).toEqual(
+      matching([/require credentials.*ATOLL_KAFKA_SASL/]),
+    );
+  });
+
+  for (const driver of driverNames) {
+    it(`that refuses the timestamps of ${driver} is reported once`, async (context) => {
+      const settings = newSystem({ driver });
+      await createTopic(topicOf('us', settings.system), {
+        ...largeEnough,
+        'message.timestamp.before.max.ms': '0',
+        'message.timestamp.after.max.ms': '0',
+      });
+      const { publish, reports, logged } = await open(context, settings);
+      // A large record takes more than the allowed 0 ms.
+      const publishing = setInterval(
+        () => void publish(record('a', 0, 2_000_000)).catch(() => undefined),
+        2_000,
+      );
+      await reports(/^error: .*timestamp.*message\.timestamp\.before\.max\.ms/).finally(() =>
+        clearInterval(publishing),
+      );
+      expect(logged.filter((line) => /timestamp/.test(line))).toHaveLength(1);
+    });
+
+    it(`that does not let ${driver} read is reported once, and read as soon as it does`, async (context) => {
+      const settings = newSystem({ ...withLogin(), driver, readsOwnTopic: true });
+      const prefix = kafkaPrefixOf(settings.system);
+      await broker.allow('GROUP', prefix, ['READ']);
+      await broker.allow('TOPIC', prefix, ['CREATE', 'WRITE', 'DESCRIBE_CONFIGS']);
+      await expectProblems(settings, /lacks rights: Read on/);
+      const { transport, publish, reports, logged } = await open(context, settings);
+      await eventually(() => publish(record('a')));
+      const receiver = await readOwnTopic(transport, settings.system);
+      await reports(/^error: the account lacks rights: Read on .*events\.us, .*control/);
+      await eventually(() => expect(transport.isConnected()).toBe(false));
+      await broker.allow('TOPIC', prefix, ['READ']);
+      await eventually(() => expect(receiver.distinctValues('us', 0)).toEqual(['a']));
+      await reports();
+      expect(transport.isConnected()).toBe(true);
+      expect(logged.filter((line) => /right/.test(line))).toHaveLength(1);
+    });
+
+    it(`takes the other records of ${driver} if one is too large, also where its settings cannot be read`, async (context) => {
+      const settings = newSystem({ ...withLogin(), driver, readsOwnTopic: true });
+      await createTopic(topicOf('us', settings.system), {});
+      await broker.allow('GROUP', kafkaPrefixOf(settings.system), ['READ']);
+      await broker.allow('TOPIC', kafkaPrefixOf(settings.system), ['CREATE', 'READ', 'WRITE']);
+      await expectProblems(settings, /DescribeConfigs/);
+      const { transport, publish, reports } = await open(context, settings);
+      await eventually(() =>
+        publish(record('a'), record('large', 1, 2_000_000), record('b'), record('c', 1)),
+      );
+      const receiver = await readOwnTopic(transport, settings.system);
+      await eventually(() =>
+        expect([0, 1].map((shard) => receiver.distinctValues('us', shard))).toEqual([['a', 'b'], ['c']]),
+      );
+      await reports(/DescribeConfigs/, /^warning: .*refused a record of 2000000 bytes.*max\.message\.bytes/);
+    });
+
+    it(`with each compression.type is read by ${driver}`, async (context) => {
+      for (const compression of ['gzip', 'snappy', 'lz4', 'zstd']) {
+        const settings = newSystem({ driver, readsOwnTopic: true });
+        await createTopic(topicOf('us', settings.system), {
+          ...largeEnough,
+          'compression.type': compression,
+          'message.timestamp.type': 'LogAppendTime',
+        });
+        const { transport, publish } = await open(context, settings);
+        const records = [record('large', 0, 3 * 1024 * 1024), record('a'), record('b')];
+        await eventually(() => publish(...records));
+        const receiver = await readOwnTopic(transport, settings.system);
+        await eventually(() => expect(receiver.distinctValues('us', 0)).toEqual(['large', 'a', 'b']));
+        for (const { value, proof } of records)
+          expect(
+            receiver.records.some(
+              (one) =>
+                Buffer.compare(one.value, value) === 0 && Buffer.compare(one.proof ?? value, proof) === 0,
+            ),
+          ).toBe(true);
+        expect(
+          (await eventually(() => transport.lastOwnRecords())).map(({ value }) => nameOf(value)),
+        ).toEqual(['b']);
+        await transport.close();
+      }
+    });
+
+    it(`gets no record of ${driver} in a wrong partition after a topic was created again with too few`, async (context) => {
+      const settings = newSystem({ driver });
+      const topic = topicOf('us', settings.system);
+      const { publish, reports } = await open(context, settings);
+      await eventually(() => publish(record('a', 1)));
+      await broker.admin.deleteTopics({ topics: [topic] });
+      await eventually(async () => expect(await broker.admin.listTopics()).not.toContain(topic));
+      await createTopic(topic, largeEnough, 1);
+      await expect(publish(record('b', 1))).rejects.toThrow();
+      await reports(/^error: .*1 partitions, but there are 2 shards.*--partitions 2/);
+      await broker.admin.createPartitions({ topicPartitions: [{ topic, count: 2 }] });
+      await eventually(() => publish(record('b', 1)));
+      await reports();
+    });
+  }
+
+  it('gets its control topic again after it was deleted', async (context) => {
+    const settings = newSystem();
+    const { transport } = await open(context, settings);
+    const write = (): Promise<void> => transport.writeControlRecord('us', Uint8Array.of(1), Uint8Array.of(2));
+    await eventually(write);
+    await broker.admin.deleteTopics({ topics: [controlTopicOf(settings.system)] });
+    await eventually(async () =>
+      expect(await broker.admin.listTopics()).not.toContain(controlTopicOf(settings.system)),
+    );
+    await eventually(write);
+  });
+
+  it('gets a topic without its settings if it refuses them', async () => {
+    const name = topicOf('us', newSystem().system);
+    await createTopics('test', { brokers: [broker.addresses.plain] }, [
+      { name, partitions: 1, replicationFactor: 1, config: { 'not.allowed': '1' } },
+    ]);
+    await eventually(async () => expect(await broker.admin.listTopics()).toContain(name));
+  });
+});
+
+describe.concurrent('the check of Kafka', () => {
+  const { cert: ca } = certificate;
+
+  it('finds nothing and creates nothing before the first start, and finds nothing after it', async (context) => {
+    const settings = newSystem({
+      brokers: { us: [broker.addresses.mutual], eu: [otherCluster] },
+      security: { us: { tls: { ca, ...certificate } } },
+    });
+    await expectProblems(settings, /lacks rights: Describe and Read and Write on .*events\.us/);
+    const allowed = { ...settings, brokers: { ...settings.brokers, us: [broker.addresses.tls] } };
+    await expectProblems(allowed);
+    expect((await broker.admin.listTopics()).filter((name) => name.includes(settings.system))).toEqual([]);
+    await open(context, allowed);
+    await expectProblems(allowed);
+  });
+
+  it.each<[keyof SecuredBroker['addresses'], ClusterSecurity, RegExp]>([
+    ['sasl', {}, /require credentials \(SASL with PLAIN\).*ATOLL_KAFKA_SASL with the mechanism plain/],
+    ['sasl', { sasl: { ...login, password: 'wrong' } }, /refuse the password of the account atoll/],
+    [
+      'sasl',
+      { sasl: { ...login, mechanism: 'scram-sha-512' } },
+      /not accept the SASL mechanism scram-sha-512, but PLAIN/,
+    ],
+    ['plain', { sasl: login }, /has no SASL/],
+    ['plain', { tls: { ca } }, /has no TLS/],
+    ['tls', {}, /requires TLS: set ATOLL_KAFKA_TLS/],
+    ['tls', { tls: {} }, /certificate of .* is not accepted: self.signed/],
+    ['mutual', { tls: { ca } }, /requires a client certificate/],
+    ['hidden', {}, /advertises the address 127.0.0.1:1, which cannot be reached.*advertised\.listeners/],
+    ['misleading', {}, /which leads to another cluster/],
+  ])('names why it cannot use the listener %s (%#)', async (listener, security, cause) => {
+    await expectProblems(
+      newSystem(secured(broker.addresses[listener], security)),
+      new RegExp(`^error: .*${cause.source}`),
+    );
+  });
+
+  it('names an address without a broker', async () => {
+    await expectProblems(newSystem(secured('127.0.0.1:1')), /^error: no broker responds at 127.0.0.1:1/);
+  });
+
+  it('names each right that is missing', async (context) => {
+    const settings = newSystem({ ...withLogin(), driver: 'kafkajs' });
+    const prefix = kafkaPrefixOf(settings.system);
+    await expectProblems(
+      settings,
+      /lacks rights: Describe and Read and Write on/,
+      /Read on the consumer groups/,
+    );
+    await broker.allow('GROUP', prefix, ['READ']);
+    await broker.allow('TOPIC', prefix, ['READ']);
+    await expectProblems(settings, /topics are missing, and the account lacks rights: Create and Write on/);
+    await open(context, { ...settings, ...secured(broker.addresses.plain) });
+    await expectProblems(settings, /: the account lacks rights: Write on/, /^warning: .*DescribeConfigs/);
+    await broker.allow('TOPIC', prefix, ['WRITE', 'DESCRIBE_CONFIGS']);
+    await expectProblems(settings);
+  });
+
+  it('names the settings of topics', async () => {
+    const settings = newSystem();
+    await createTopic(topicOf('us', settings.system), {
+      'cleanup.policy': 'compact',
+      'min.insync.replicas': '2',
+      'segment.bytes': '2000000',
+    });
+    await createTopic(controlTopicOf(settings.system), {}, 1);
+    await expectProblems(
+      settings,
+      /max\.message\.bytes is 1048588/,
+      /segment\.bytes is 2000000/,
+      /cleanup\.policy/,
+      /retention\.ms=-1/,
+      /min\.insync\.replicas/,
+    );
+  });
+
+  it('names a replication factor that the cluster cannot have', async () => {
+    await expectProblems(
+      newSystem({ replicationFactor: 3 }),
+      /^error: .*does not create.*replication factor of 3.*ATOLL_KAFKA_REPLICATION_FACTOR/,
+    );
+  });
+
+  it('names a quota', async (context) => {
+    const settings = newSystem();
+    const admin = new QuotaAdmin({ clientId: 'operator', bootstrapBrokers: [broker.addresses.plain] });
+    context.onTestFinished(() => admin.close());
+    const entities = [{ entityType: 'client-id', entityName: settings.clientId } as const];
+    await admin.alterClientQuotas({
+      entries: [{ entities, ops: [{ key: 'producer_byte_rate', value: 1024, remove: false }] }],
+    });
+    const { publish } = await open(context, settings);
+    await eventually(async () => {
+      await publish(record('a', 0, 100_000)).catch(() => undefined);
+      expect((await checkKafka(settings)).map(textOf)).toEqual(
+        matching([/^warning: a quota.*producer_byte_rate/]),
+      );
+    });
+  });
+
+  it('names two addresses of one cluster', async (context) => {
+    const settings = newSystem({
+      brokers: { us: [broker.addresses.plain], eu: [broker.addresses.tls] },
+      security: { eu: { tls: { ca } } },
+    });
+    await open(context, settings);
+    await expectProblems(settings, /addresses of eu and us .* lead to the same cluster/);
+  });
+
+  it('names swapped addresses, and stops a region that has fewer shards than the others', async (context) => {
+    const [own, other] = [[broker.addresses.plain], [otherCluster]];
+    const us = newSystem({ brokers: { us: own, eu: other } });
+    const { transport } = await open(context, us);
+    const heartbeat = Buffer.from(JSON.stringify({ region: 'us', shardCount: shards }));
+    await eventually(() => transport.writeControlRecord('us', heartbeat, Uint8Array.of(0)));
+    const eu = { ...us, region: 'eu' };
+    await expectProblems(eu);
+    await expectProblems(
+      { ...eu, brokers: { us: other, eu: own } },
+      /names for eu has recent heartbeats of us/,
+    );
+    await open(context, eu);
+    await expect(open(context, { ...eu, shards: 1 })).rejects.toThrow(/us has 2 shards and eu has 1/);
+  });
+});

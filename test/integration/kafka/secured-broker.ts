@@ -1,0 +1,108 @@
+import { readFileSync } from 'node:fs';
+import {
+  AclOperationTypes,
+  AclPermissionTypes,
+  AclResourceTypes,
+  Kafka,
+  logLevel,
+  ResourcePatternTypes,
+  type Admin,
+} from 'kafkajs';
+import '@atoll/adapters/kafka/kafkajs/patch-idle-timer.js';
+import { startStack } from '@atoll/devstack/stack.js';
+import { freePort } from '../../api/free-port.js';
+
+function pem(name: string): string {
+  const text = readFileSync(new URL(`../../api/certificates/${name}`, import.meta.url), 'utf8');
+  return text.slice(text.indexOf('-----BEGIN'));
+}
+
+/** The certificate of the broker, which it also accepts from clients. */
+export const certificate = { cert: pem('localhost.pem'), key: pem('localhost-key.pem') };
+
+/** The account on the listener `sasl`. It has no rights but those that a test allows. */
+export const login = { mechanism: 'plain', username: 'atoll', password: 'pa55word' } as const;
+
+/** `hidden` advertises a port on which nothing listens, and `misleading` the address of another cluster. */
+const protocols = {
+  plain: 'PLAINTEXT',
+  sasl: 'SASL_PLAINTEXT',
+  tls: 'SSL',
+  mutual: 'SSL',
+  hidden: 'PLAINTEXT',
+  misleading: 'PLAINTEXT',
+  controller: 'PLAINTEXT',
+};
+type Listener = keyof typeof protocols;
+
+export interface SecuredBroker {
+  readonly addresses: Readonly<Record<Listener, string>>;
+  /** Has all rights. */
+  readonly admin: Admin;
+  /** Gives `login` rights on the topics or consumer groups with this prefix. */
+  allow(
+    resource: 'TOPIC' | 'GROUP',
+    prefix: string,
+    operations: readonly (keyof typeof AclOperationTypes)[],
+  ): Promise<void>;
+  stop(): Promise<void>;
+}
+
+/** Starts a broker with access control, and with one listener for each way to connect. */
+export async function startSecuredBroker(otherCluster: string): Promise<SecuredBroker> {
+  const names = Object.keys(protocols) as Listener[];
+  const addresses = {} as Record<Listener, string>;
+  for (const name of names) addresses[name] = `127.0.0.1:${await freePort()}`;
+  const advertised = { ...addresses, hidden: '127.0.0.1:1', misleading: otherCluster };
+  const list = (describe: (name: Listener) => string): string =>
+    names.map((name) => `${name.toUpperCase()}:${describe(name)}`).join();
+  const inOneLine = (text: string): string => text.replaceAll('\n', ' ');
+  const kafkaSettings = {
+    listeners: list((name) => `//${addresses[name]}`),
+    'advertised.listeners': list((name) => `//${advertised[name]}`),
+    'listener.security.protocol.map': list((name) => protocols[name]),
+    'inter.broker.listener.name': 'PLAIN',
+    'controller.quorum.voters': `1@${addresses.controller}`,
+    'num.network.threads': '1',
+    'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
+    'super.users': 'User:ANONYMOUS',
+    'sasl.enabled.mechanisms': 'PLAIN',
+    'listener.name.sasl.plain.sasl.jaas.config': `org.apache.kafka.common.security.plain.PlainLoginModule required user_${login.username}="${login.password}";`,
+    'ssl.keystore.type': 'PEM',
+    'ssl.keystore.key': inOneLine(certificate.key),
+    'ssl.keystore.certificate.chain': inOneLine(certificate.cert),
+    'ssl.truststore.type': 'PEM',
+    'ssl.truststore.certificates': inOneLine(certificate.cert),
+    'listener.name.mutual.ssl.client.auth': 'required',
+    'message.max.bytes': '1048588', // the default of Kafka
+  };
+  const external = { us: { postgresUrl: 'postgres://unused@127.0.0.1:1/unused' } };
+  const stack = await startStack({ regions: ['us'], portBase: 0, latency: 'none', external, kafkaSettings });
+  const admin = await connectAdmin(addresses.plain);
+  return {
+    addresses,
+    admin,
+    async allow(resource, prefix, operations) {
+      const acl = operations.map((operation) => ({
+        resourceType: AclResourceTypes[resource],
+        resourceName: prefix,
+        resourcePatternType: ResourcePatternTypes.PREFIXED,
+        principal: `User:${login.username}`,
+        host: '*',
+        operation: AclOperationTypes[operation],
+        permissionType: AclPermissionTypes.ALLOW,
+      }));
+      await admin.createAcls({ acl });
+    },
+    async stop() {
+      await admin.disconnect();
+      await stack.stop();
+    },
+  };
+}
+
+export async function connectAdmin(broker: string): Promise<Admin> {
+  const admin = new Kafka({ clientId: 'operator', brokers: [broker], logLevel: logLevel.NOTHING }).admin();
+  await admin.connect();
+  return admin;
+}
