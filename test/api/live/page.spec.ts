@@ -1,0 +1,512 @@
+import { describe, expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
+import * as Y from 'yjs';
+import {
+  createLive,
+  createMemoryStore,
+  type EntityRecord,
+  type Environment,
+  type SyncRequest,
+  type TabMessage,
+  type WatchRequest,
+} from '@atoll/client/internal';
+import { connectLive, type LiveState, type Subscribable } from '@atoll/client/live';
+import { liveText } from '@atoll/client/live-text';
+import type { LiveRules } from '@atoll/nestjs';
+import { LiveService } from '@atoll/nestjs/internal';
+import { useTwoRegions } from '../two-regions.js';
+import { like, liveDeclaration, type LiveDeclaration } from './live-declaration.js';
+import { startPageService } from './page-service.js';
+
+const { doors, client } = useTwoRegions(liveDeclaration);
+/** A slow response on a busy machine must not cause a failover. */
+const steady = { connectMillis: 30_000 };
+const items = () => client('us', steady).session().item;
+const stored = async (id: string) => (await items().read(id)).value;
+const allow = () => true;
+const allowAll = { read: allow, change: allow, delete: allow, query: allow };
+const set = <Field extends string, Value>(field: Field, value: Value) =>
+  ({ field, op: 'set', value }) as const;
+const keep = (...objects: readonly Subscribable<unknown>[]) =>
+  objects.forEach((one) => one.subscribe(() => {}));
+const reach = (object: Subscribable<{ readonly state: LiveState }>, state: LiveState) =>
+  expect.poll(() => object.current().state).toBe(state);
+
+/** The tabs of one person, with a real service. Their pauses are short. Timeouts never end, because the machine may be busy. */
+function startBrowser(rules: LiveRules<LiveDeclaration>['item'] = {}) {
+  const errors: unknown[] = [];
+  const service = new LiveService({ atoll: client('us', steady), report: (error) => errors.push(error) });
+  const caller = { person: 'ada', rules: { item: { ...allowAll, ...rules } } };
+  const tabs = new Set<{ onMessage?: (message: TabMessage) => void; onWake?: () => void }>();
+  const locks = new Map<string, Promise<void>>();
+  const streams = new Map<{ end(): void }, WatchRequest>();
+  let [isOnline, aheadMillis] = [true, 0];
+  const browser = {
+    store: createMemoryStore(),
+    requests: [] as SyncRequest[],
+    streams,
+    errors,
+    /** Runs when the service has responded. If it throws, the response is lost. */
+    onResponse: (_response: object): unknown => undefined,
+    setOnline(value: boolean) {
+      isOnline = value;
+      for (const tab of tabs) tab.onWake?.();
+    },
+    /** The next response of a region that is behind ends the wait. */
+    skipWait() {
+      browser.onResponse = (response) =>
+        'isBehind' in response && response.isBehind && (aheadMillis += 5_000);
+    },
+    /** Replaces parts of a stored record. */
+    alter: (id: string, change: (record: EntityRecord) => Partial<EntityRecord>) =>
+      browser.store.update(`item/${id}`, (record) => record && { ...record, ...change(record) }),
+    open({ isVisible = true } = {}) {
+      const tab: typeof tabs extends Set<infer Tab> ? Tab : never = {};
+      const environment: Environment = {
+        async sync(request) {
+          if (!isOnline) throw new TypeError('network error');
+          browser.requests.push(request);
+          const response = await service.sync(caller, request);
+          await browser.onResponse(response);
+          return response;
+        },
+        async watch(request, onEvent, signal) {
+          if (!isOnline) throw new TypeError('network error');
+          const stream = await service.watch(caller, request);
+          signal.addEventListener('abort', () => stream.end());
+          if (signal.aborted) stream.end();
+          streams.set(stream, request);
+          for await (const event of stream) onEvent(event);
+          streams.delete(stream);
+          return undefined;
+        },
+        store: browser.store,
+        async lock(name) {
+          const [earlier, { promise, resolve }] = [locks.get(name), Promise.withResolvers<void>()];
+          locks.set(name, promise);
+          await earlier;
+          return resolve;
+        },
+        broadcast: (message) => tabs.forEach((other) => other !== tab && other.onMessage?.(message)),
+        listen(onMessage, onWake) {
+          tabs.add(Object.assign(tab, { onMessage, onWake }));
+          return () => tabs.delete(tab);
+        },
+        isVisible: () => isVisible,
+        wallMillis: () => Date.now() + aheadMillis,
+        after(millis, callback) {
+          const timer =
+            millis >= 10_000 && millis % 10_000 === 0 ? undefined : setTimeout(callback, millis / 20);
+          return () => clearTimeout(timer);
+        },
+        random: Math.random,
+        report: (error) => errors.push(error),
+      };
+      const live = createLive<LiveDeclaration>(environment, 'ada');
+      onTestFinished(live.close);
+      return live;
+    },
+    /** A tab that has loaded the item, and is offline then. */
+    async openOffline(id: string) {
+      const live = browser.open();
+      const item = live.item(id);
+      keep(item);
+      await reach(item, 'fresh');
+      browser.setOnline(false);
+      await reach(item, 'offline');
+      return { live, item };
+    },
+    sentOperations: () =>
+      browser.requests.flatMap(({ changes }) => changes.map(({ operations }) => operations)),
+  };
+  onTestFinished(() => {
+    service.close();
+    expect(errors).toEqual([]);
+  });
+  return browser;
+}
+
+describe('a page without IndexedDB and Web Locks', () => {
+  async function connect() {
+    const regions = { us: doors.us.url };
+    const { app, url } = await startPageService({
+      regions,
+      nearest: 'us',
+      ...steady,
+      rules: { item: allowAll },
+    });
+    const headers = async () => ({ cookie: 'person=ada' });
+    const live = connectLive<LiveDeclaration>({ url: `${url}/live/`, person: 'ada', headers });
+    onTestFinished(async () => {
+      live.close();
+      await app.close();
+    });
+    return live;
+  }
+
+  it('saves changes from memory, and says that they are not durable', async () => {
+    const live = await connect();
+    live.item('memory').change(like);
+    const { session } = await live.item('memory').saved();
+    expect((await client('eu', steady).session({ token: session }).item.read('memory')).value?.likes).toBe(1);
+    expect(live.current()).toEqual({ state: 'fresh', pending: 0, refusals: [], isDurable: false });
+  });
+
+  it('refuses a change that is too large for the service, and saves those around it', async () => {
+    const item = (await connect()).item('large');
+    for (const change of [like, set('any', 'x'.repeat(200_000)), like]) item.change(change);
+    expect((await item.saved()).refusals).toMatchObject([{ code: 'too_large', isUndecided: false }]);
+    expect(await stored('large')).toMatchObject({ likes: 2, any: null });
+  });
+
+  it('renders on a server without a request or a timer', async () => {
+    const [requests, timers] = [vi.spyOn(globalThis, 'fetch'), vi.spyOn(globalThis, 'setTimeout')];
+    onTestFinished(() => void vi.restoreAllMocks());
+    const live = connectLive<LiveDeclaration>({ url: '/live', person: 'ada' });
+    const list = () => live.item.list('byList', { where: { list: 'a' } });
+    const render = () =>
+      [live, live.item('1'), list(), liveText(live.item('1'), 'body')].map(({ current }) => current());
+    const snapshots = render();
+    expect(snapshots.map(({ state }) => state)).toEqual(Array(4).fill('loading'));
+    render().forEach((snapshot, at) => expect(snapshot).toBe(snapshots[at]));
+    await live.saved();
+    expect([requests.mock.calls, timers.mock.calls]).toEqual([[], []]);
+  });
+});
+
+describe('a change', () => {
+  it('is typed by the declaration, and throws if it is not JSON of operations', () => {
+    const live = startBrowser().open();
+    const item = live.item('invalid');
+    expectTypeOf(item.current().value?.likes).toEqualTypeOf<number | undefined>();
+    const calls = [
+      // @ts-expect-error an operation has a field
+      () => item.change({ op: 'increment', by: 1 }),
+      // @ts-expect-error a counter has no such type
+      () => item.change({ ...like, by: 1n }),
+      () => item.change(set('any', NaN)),
+      () => item.change([undefined as never]),
+      () => live.item(undefined as never),
+      () => live.item.list('byList', { where: { list: 'a' }, limit: Infinity }),
+      () => liveText({ ...item }, 'body'),
+      () => connectLive({ url: '/live', person: '' }),
+    ];
+    for (const call of calls) expect(call).toThrow(expect.objectContaining({ code: 'invalid_request' }));
+    expect(item.current().pending).toBe(0);
+  });
+
+  it('throws when 1 000 are pending, which are then sent 100 at a time', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('many');
+    for (let count = 0; count < 1_000; count += 1) item.change(like);
+    expect(() => item.change(like)).toThrow(expect.objectContaining({ code: 'overloaded' }));
+    expect(item.current()).toMatchObject({ value: { likes: 1_000 }, pending: 1_000 });
+    browser.setOnline(true);
+    await item.saved();
+    expect(await stored('many')).toMatchObject({ likes: 1_000 });
+    expect(Math.max(...browser.requests.map(({ changes }) => changes.length))).toBe(100);
+    expect((await browser.store.readAll())[0]?.changes).toHaveLength(100);
+  });
+
+  it('shares a request with others up to 64 KiB', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('wide');
+    for (const length of [10_000, 10_000, 10_000, 30_000, 1])
+      item.change([like, set('any', '€'.repeat(length))]);
+    browser.setOnline(true);
+    await item.saved();
+    expect(browser.requests.map(({ changes }) => changes.length).filter(Boolean)).toEqual([2, 1, 1, 1]);
+  });
+
+  it('is merged with a waiting write of its field, but not across a change of another kind', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('film');
+    const raise = (value: number) => ({ field: 'best', op: 'raise', value }) as const;
+    const lower = (value: number) => ({ field: 'least', op: 'lower', value }) as const;
+    for (let second = 1; second <= 1_200; second += 1)
+      for (const change of [set('any', second), raise(second % 500), lower(second % 500)])
+        item.change(change);
+    item.change(like);
+    item.change(set('any', 'end'));
+    browser.setOnline(true);
+    await item.saved();
+    const merged = [set('any', 1_200), raise(499), lower(0), like, set('any', 'end')];
+    expect(browser.sentOperations()).toEqual(merged.map((operation) => [operation]));
+  });
+
+  it('is not merged with one that was sent', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('sent');
+    item.change(set('any', 1));
+    browser.onResponse = () => {
+      browser.onResponse = () => undefined;
+      item.change(set('any', 2));
+    };
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(await stored('sent')).toMatchObject({ any: 2 });
+  });
+
+  it('replaces the multi-value writes of its own page, also if they were made before the first response', async () => {
+    await items().change('first', set('slot', 'unseen'));
+    const item = startBrowser().open().item('first');
+    for (const change of [set('slot', 'a'), like, set('slot', 'b')]) item.change(change);
+    await item.saved();
+    expect((await stored('first'))?.slot).toEqual({ siblings: expect.arrayContaining(['b', 'unseen']) });
+    item.change(set('slot', 'c'));
+    item.change(like);
+    item.change(set('slot', 'd'));
+    await item.saved();
+    expect(await stored('first')).toMatchObject({ slot: 'd' });
+  });
+
+  it('shows on a new entity while the page is offline, if the page knows the type', async () => {
+    const { live } = await startBrowser().openOffline('known');
+    live.item('new').change(like);
+    expect(live.item('new').current().value).toMatchObject({
+      likes: 1,
+      lines: {},
+      state: 'open',
+      list: null,
+    });
+  });
+
+  it('gets a new key after the retention only if no attempt can have stored it', async () => {
+    const browser = startBrowser();
+    const { item, live } = await browser.openOffline('expired');
+    item.change(like);
+    item.change(like);
+    live.close();
+    await expect.poll(async () => (await browser.store.readAll())[0]?.changes.length).toBe(2);
+    const oldKey = (at: number) => `us.00000000-0001-7000-8000-00000000000${at}`;
+    await browser.alter('expired', ({ changes }) => ({
+      changes: changes.map((change, at) => ({ ...change, key: oldKey(at), tries: 1 - at })),
+    }));
+    browser.setOnline(true);
+    const { refusals } = await browser.open().item('expired').saved();
+    expect(refusals).toMatchObject([{ code: 'mutation_expired', isUndecided: true, operations: [like] }]);
+    expect(await stored('expired')).toMatchObject({ likes: 1 });
+  });
+});
+
+describe('a page that has seen a version which was lost with a database', () => {
+  /** Opens a tab whose record has a splice of such a version. */
+  async function openAfterLoss(id: string) {
+    await items().change(id, { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'kept' });
+    const browser = startBrowser();
+    const first = browser.open();
+    keep(liveText(first.item(id), 'body'));
+    await reach(liveText(first.item(id), 'body'), 'fresh');
+    first.close();
+    await browser.alter(id, ({ seen: before, texts: { body } }) => {
+      const doc = new Y.Doc();
+      Y.applyUpdate(doc, Buffer.from(body!.document, 'base64'));
+      doc.clientID = 2 ** 40;
+      doc.getText('text').insert(4, ' lost');
+      const document = Buffer.from(Y.encodeStateAsUpdate(doc)).toString('base64');
+      const seen = { ...before, 'ap~1': 1 };
+      return { seen, after: seen, texts: { body: { ...body!, document, seen } } };
+    });
+    browser.setOnline(false);
+    browser.skipWait();
+    const item = browser.open().item(id);
+    const note = liveText(item, 'body');
+    keep(item, note);
+    await expect.poll(() => note.current().text.toString()).toBe('kept lost');
+    return { browser, item, note };
+  }
+
+  it('saves a multi-value write, and loads the text of the region', async () => {
+    const { browser, item, note } = await openAfterLoss('lost-slot');
+    item.change(set('slot', 'a'));
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+    expect(note.current().text.toString()).toBe('kept');
+    expect(item.current()).toMatchObject({ value: { slot: 'a', body: 'kept' }, refusals: [] });
+  });
+
+  it('refuses what was typed beside lost text, and saves later changes', async () => {
+    const { browser, item, note } = await openAfterLoss('lost-text');
+    note.current().text.insert(9, '!');
+    item.change(like);
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+    expect(note.current().text.toString()).toBe('kept');
+    expect(item.current()).toMatchObject({ value: { likes: 1 }, refusals: [{ text: 'kept lost!' }] });
+  });
+});
+
+describe('a text', () => {
+  it('merges waiting edits, and takes a format back with the edits after it', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('format');
+    const note = liveText(item, 'body');
+    keep(note);
+    const { text } = note.current();
+    for (const character of 'plain') text.insert(text.length, character);
+    expect(note.current().pending).toBe(1);
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+
+    text.format(0, 2, { bold: true });
+    text.insert(5, '!');
+    expect((await item.saved()).refusals).toMatchObject([{ code: 'invalid_value', text: 'plain!' }]);
+    note.current().text.insert(5, '?');
+    text.insert(0, 'old ');
+    expect((await item.saved()).refusals).toMatchObject([{}, { text: 'old plain!' }]);
+    expect([note.current().text.toString(), (await stored('format'))?.body]).toEqual(['plain?', 'plain?']);
+  });
+});
+
+describe('a page', () => {
+  it('removes the value and refuses pending changes while the rule `read` refuses', async () => {
+    let verdict: true | string = true;
+    await items().change('right', like);
+    const browser = startBrowser({ read: () => verdict });
+    const { item } = await browser.openOffline('right');
+    item.change(like);
+    verdict = 'Ask the owner.';
+    browser.setOnline(true);
+    await reach(item, 'denied');
+    expect(item.current()).toMatchObject({
+      value: undefined,
+      reason: verdict,
+      refusals: [{ reason: verdict }],
+    });
+    expect(await browser.store.readAll()).toMatchObject([{ value: undefined, changes: [] }]);
+    verdict = true;
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(item.current().value?.likes).toBe(1);
+  });
+
+  it('deletes the oldest of more than 1 000 records, unless it has pending changes or refusals', async () => {
+    const browser = startBrowser({ change: ({ id }) => id !== 'refused' });
+    const first = browser.open();
+    first.item('refused').change(like);
+    first.item('oldest').change(like);
+    await first.saved();
+    first.close();
+    const [record] = (await browser.store.readAll()).filter(({ id }) => id === 'oldest');
+    for (let count = 0; count < 998; count += 1)
+      await browser.store.update(`item/${count}`, () => ({
+        ...record!,
+        id: `${count}`,
+        usedMillis: 2 + count,
+      }));
+    await browser.alter('refused', () => ({ usedMillis: 0 }));
+    await browser.alter('oldest', () => ({ usedMillis: 1 }));
+    browser.setOnline(false);
+    const live = browser.open();
+    await expect
+      .poll(() => live.current().refusals)
+      .toMatchObject([{ entity: { type: 'item', id: 'refused' } }]);
+    live.item('newest').change(like);
+    const ids = async () => (await browser.store.readAll()).map(({ id }) => id);
+    await expect.poll(ids).not.toContain('oldest');
+    expect(await ids()).toHaveLength(1_000);
+    expect(await ids()).toEqual(expect.arrayContaining(['refused', 'newest']));
+  });
+
+  it('forgets everything in all tabs at `clear`, also the response that is on its way', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('cleared');
+    const other = browser.open().item('cleared');
+    keep(other);
+    item.change(like);
+    const saved = item.saved();
+    const cleared = new Promise((resolve) => (browser.onResponse = () => live.clear().then(resolve)));
+    browser.setOnline(true);
+    await expect(saved).rejects.toMatchObject({ code: 'unavailable' });
+    await cleared;
+    browser.onResponse = () => undefined;
+    await expect.poll(() => browser.streams.size).toBe(0);
+    for (const one of [item, other])
+      expect(one.current()).toMatchObject({ state: 'denied', value: undefined, pending: 0 });
+    expect(await browser.store.readAll()).toEqual([]);
+    keep(item);
+    await reach(item, 'fresh');
+  });
+
+  it('sends the changes of a closed tab from a hidden one, which keeps no stream', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('hidden');
+    keep(browser.open({ isVisible: false }).item('hidden'));
+    item.change(like);
+    live.close();
+    expect(() => item.change(like)).toThrow(expect.objectContaining({ code: 'invalid_request' }));
+    let open: number | undefined;
+    browser.onResponse = () => (open = browser.streams.size);
+    browser.setOnline(true);
+    await expect.poll(async () => [(await stored('hidden'))?.likes, open]).toEqual([1, 0]);
+  });
+
+  it('follows more entities than one stream can have', async () => {
+    const live = startBrowser().open();
+    const objects = Array.from({ length: 101 }, (_, at) => live.item(`turn-${at}`));
+    keep(...objects);
+    await reach(live, 'fresh');
+    for (const id of ['turn-0', 'turn-99']) await items().change(id, like);
+    await expect.poll(() => objects.filter((one) => one.current().value?.likes === 1).length).toBe(2);
+  });
+
+  it('keeps a change while the store fails, and continues after an error of a listener', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('full');
+    const [full, bug] = [new Error('the disk is full'), new Error('a bug in a listener')];
+    const update = vi.spyOn(browser.store, 'update').mockRejectedValue(full);
+    const stop = item.subscribe(() => {
+      stop();
+      throw bug;
+    });
+    item.change(like);
+    await expect.poll(() => new Set(browser.errors)).toEqual(new Set([bug, full]));
+    expect(live.current().pending).toBe(1);
+    update.mockRestore();
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(await stored('full')).toMatchObject({ likes: 1 });
+    browser.errors.length = 0;
+  });
+});
+
+describe('a list', () => {
+  it('shows a change of a row at once and only once, and leaves out a deleted row', async () => {
+    for (const id of ['row-1', 'row-2', 'row-3']) await items().change(id, [set('list', 'rows'), like]);
+    const browser = startBrowser();
+    const live = browser.open();
+    const list = live.item.list('byList', { where: { list: 'rows' }, limit: 2 });
+    const likes = () => list.current().rows.map(({ value }) => value.likes);
+    keep(list);
+    await reach(list, 'fresh');
+    expect([likes(), list.current().hasMore]).toEqual([[1, 1], true]);
+
+    const shown = new Set<number | undefined>();
+    list.subscribe(() => shown.add(likes()[0]));
+    const untouched = list.current().rows[1];
+    // The list has both changes before the page has their response.
+    await items().change('row-3', like);
+    browser.onResponse = async () => {
+      list.loadMore();
+      await expect.poll(likes).toHaveLength(3);
+    };
+    live.item('row-1').change(like);
+    expect(list.current()).toMatchObject({ state: 'syncing', rows: [{ pending: 1 }, {}] });
+    await reach(list, 'fresh');
+    expect([shown, likes()]).toEqual([new Set([2]), [2, 1, 2]]);
+    expect(list.current().rows[1]).toBe(untouched);
+
+    browser.onResponse = () => undefined;
+    live.item('row-2').delete();
+    expect(likes()).toEqual([2, 2]);
+    await reach(list, 'fresh');
+    expect(likes()).toEqual([2, 2]);
+  });
+
+  it('is denied with the reason of the rule', async () => {
+    const live = startBrowser({ query: () => 'Not yours.' }).open();
+    const list = live.item.list('byList', { where: { list: 'other' } });
+    keep(list);
+    await reach(list, 'denied');
+    expect(list.current()).toMatchObject({ rows: [], reason: 'Not yours.' });
+  });
+});
