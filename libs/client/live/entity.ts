@@ -16,7 +16,7 @@ import {
   type EntityRecord,
   type TextCodec,
 } from './record.js';
-import { begin, finish, type Round } from './round.js';
+import { begin, behindMillisMax, finish, type Round } from './round.js';
 import { isDenial, type Stream, type Watcher } from './stream.js';
 import type { LiveState, ObjectSnapshot, Refusal, Saved } from './types.js';
 import { covers, isEqual, share, union } from './values.js';
@@ -98,6 +98,8 @@ export class Entity implements Watcher {
   /** After a response that did not help. A notice or a new change ends it. */
   readonly #stall: Pause;
   #stalls = 0;
+  /** For a region that is behind. It is a timer, because the clock of the device can jump. */
+  readonly #wait: Pause;
 
   constructor(
     tab: Tab,
@@ -107,6 +109,7 @@ export class Entity implements Watcher {
     this.record = emptyRecord(watched);
     this.#rest = new Pause(tab.environment, () => tab.update());
     this.#stall = new Pause(tab.environment, () => tab.update());
+    this.#wait = new Pause(tab.environment, () => tab.update());
   }
 
   get isObserved(): boolean {
@@ -273,6 +276,7 @@ export class Entity implements Watcher {
     }, true);
     if (round === undefined) return;
     const sent = round;
+    const hasWaited = this.record.isBehind === true && !this.#wait.isRunning;
 
     const timeout = new AbortController();
     const millis = Math.min(requestMillisMax, requestMillisMin * 2 ** this.#failures);
@@ -286,9 +290,8 @@ export class Entity implements Watcher {
     let counts = false;
     await this.#transact((record) => {
       counts = record.round === sent.name;
-      const next = finish(record, sent, response, { nowMillis: environment.wallMillis(), codec: tab.codec });
-      if (counts && !('status' in response) && next.behindSinceMillis === undefined)
-        this.#answers = questions;
+      const next = finish(record, sent, response, { hasWaited, codec: tab.codec });
+      if (counts && !('status' in response) && !next.isBehind) this.#answers = questions;
       return next;
     });
     const outcomes = 'outcomes' in response ? response.outcomes : [];
@@ -300,7 +303,7 @@ export class Entity implements Watcher {
     const hasFailed = 'status' in response || outcomes.some((outcome) => 'failed' in outcome);
     if (!counts || (hasFailed && !hasProgress)) throw new Error('the request has to be repeated');
 
-    const isBehind = this.record.behindSinceMillis !== undefined;
+    const { isBehind } = this.record;
     this.#rest.start(isBehind ? behindIntervalMillis : requestIntervalMillis);
     if (hasProgress || isBehind || !this.#needsRequest(this.record)) this.#stalls = 0;
     else this.#stall.backOff((this.#stalls += 1));
@@ -321,7 +324,7 @@ export class Entity implements Watcher {
     if (this.#questions > this.#answers) return true;
     if (record.denied !== undefined) return false;
     if (!this.isObserved) return false;
-    if (record.behindSinceMillis !== undefined) return true;
+    if (record.isBehind) return true;
     // `notice`
     if (record.value === undefined || (heard && !covers(record.seen, heard))) return true;
     return [...this.textReaders].some(({ field }) => {
@@ -382,7 +385,9 @@ export class Entity implements Watcher {
   }
 
   #take(record: EntityRecord): void {
-    const { seen, resets } = this.record;
+    const { seen, resets, after, isBehind } = this.record;
+    if (!record.isBehind) this.#wait.stop();
+    else if (!isBehind || !isEqual(after, record.after)) this.#wait.start(behindMillisMax);
     // A screen that goes back says `syncing`, also in a tab that has missed the wait.
     const goesBack =
       !covers(record.seen, seen) || (this.record.value !== undefined && !covers(resets, record.resets));

@@ -29,6 +29,8 @@ export interface Change extends Edit {
   /** Attempts that may have stored it. */
   readonly tries: number;
   readonly dot?: { readonly actor: string; readonly seq: number } | undefined;
+  /** True if a fresh region has lacked what the change is based on. */
+  readonly hasLacked?: boolean;
   /** True if `value` of the record contains the change. */
   readonly isInValue?: boolean;
 }
@@ -63,12 +65,12 @@ export interface EntityRecord extends EntityRef {
   readonly session?: string | undefined;
   /** What a region must have to execute changes. It covers `seen` and all dots, unless the page continues behind. */
   readonly after: Seen;
-  /** Since when regions do not cover `after`. */
-  readonly behindSinceMillis?: number | undefined;
+  /** True if the last region did not cover `after`. */
+  readonly isBehind?: boolean;
   /** Why the service refuses to read the entity. */
   readonly denied?: string | undefined;
   /** Names the latest request. */
-  readonly round?: string;
+  readonly round?: string | undefined;
   /** Limits the changes of a request, after the service refused one as a whole. */
   readonly changesMax?: number | undefined;
   readonly changes: readonly Change[];
@@ -171,10 +173,21 @@ export function createChange(record: EntityRecord, shown: Json | undefined, edit
 /** Starts from the row of a list if that is newer. Without pending changes, the row cannot contain one. */
 export function withRow(record: EntityRecord, { fields, row }: Omit<Addition, 'change'>): EntityRecord {
   const described = record.fields || !fields ? record : { ...record, fields };
-  if (row === undefined || record.changes.some(isPending) || !covers(row.seen, record.after))
-    return described;
+  // `feed`
+  if (row === undefined || record.changes.some(isPending)) return described;
   const { value, seen, conflicts } = row;
-  return { ...described, value, seen, conflicts, after: seen, denied: undefined };
+  if (!covers(seen, record.after) || covers(record.seen, seen)) return described;
+  // The response to a request that is on its way may be older.
+  return {
+    ...described,
+    value,
+    seen,
+    conflicts,
+    after: seen,
+    isBehind: false,
+    denied: undefined,
+    round: undefined,
+  };
 }
 
 export function add(stored: EntityRecord, addition: Addition, codec?: TextCodec): EntityRecord {

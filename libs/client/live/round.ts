@@ -44,14 +44,15 @@ export interface RoundStart {
 }
 
 export interface RoundEnd {
-  readonly nowMillis: number;
+  /** True if regions had been behind `after` for `behindMillisMax` when the request began. */
+  readonly hasWaited: boolean;
   readonly codec: TextCodec | undefined;
 }
 
 type Reason = Pick<StoredRefusal, 'reason' | 'code'>;
 
 /** How long a page waits for a region that is behind. A region that is staler than this may lack changes that still exist. */
-const behindMillisMax = 5_000;
+export const behindMillisMax = 5_000;
 const requestBytesMax = 65_536;
 const keptMax = 100;
 /** The Yjs state vector of an empty document. */
@@ -130,9 +131,8 @@ export function finish(
 
   let next = withFields(withAttempts(record, round, response.outcomes), response);
   if (response.isBehind) {
-    const { behindSinceMillis = end.nowMillis } = next;
     // `after`, `wait`
-    if (Math.abs(end.nowMillis - behindSinceMillis) < behindMillisMax) return { ...next, behindSinceMillis };
+    if (!end.hasWaited) return { ...next, isBehind: true };
     // `resend`
     const isLacking = ({ dot }: Change): boolean => !!dot && !covers(response.seen, { [dot.actor]: dot.seq });
     next = {
@@ -140,7 +140,7 @@ export function finish(
       changes: next.changes.map((one) => (isLacking(one) ? { ...one, dot: undefined } : one)),
     };
   }
-  next = { ...next, after: response.seen, behindSinceMillis: undefined, denied: undefined };
+  next = { ...next, after: response.seen, isBehind: false, denied: undefined };
   const [merged, strings] = withTexts(next, round, response, end);
   next = afterOutcomes(merged, round, response, end);
   // `doubt`
@@ -251,13 +251,21 @@ function afterLack(record: EntityRecord, change: Change, response: SyncResult, e
       const relay = createChange(record, null, { id: `${record.round}`, kind: 'update', operations });
       return replace(record, change, relay, change);
     }
-  } else if (observed && !covers(response.seen, observed) && !hasSplice(record, change)) {
+  } else if (observed && covers(response.seen, observed)) {
+    return record;
+  } else if (observed && !hasSplice(record, change)) {
     // A lower version replaces fewer values. It also gives another mutation id, so no copy of the change may exist.
     const lowered = { ...change, observed: intersection(observed, response.seen) };
     return change.tries === 0 || isLost ? replace(record, change, lowered) : record;
   }
-  const reason = 'This edit is based on text that was lost.';
-  return isLost ? refuse(record, change, { reason, code: 'precondition_failed' }, end) : record;
+  // The region may have caught up between the change and the read. So only the second such response decides.
+  if (!isLost || !change.hasLacked) return replace(record, change, { ...change, hasLacked: isLost });
+  return refuse(
+    record,
+    change,
+    { reason: 'This edit is based on text that was lost.', code: 'precondition_failed' },
+    end,
+  );
 }
 
 function afterStatus(record: EntityRecord, round: Round, status: number, end: RoundEnd): EntityRecord {

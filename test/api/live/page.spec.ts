@@ -39,23 +39,19 @@ function startBrowser(rules: LiveRules<LiveDeclaration>['item'] = {}) {
   const tabs = new Set<{ onMessage?: (message: TabMessage) => void; onWake?: () => void }>();
   const locks = new Map<string, Promise<void>>();
   const streams = new Map<{ end(): void }, WatchRequest>();
-  let [isOnline, aheadMillis] = [true, 0];
+  let isOnline = true;
   const browser = {
     store: createMemoryStore(),
     requests: [] as SyncRequest[],
     streams,
     errors,
-    /** Runs when the service has responded. If it throws, the response is lost. */
-    onResponse: (_response: object): unknown => undefined,
+    /** The page gets a response after this has resolved. */
+    onResponse: (): unknown => undefined,
     setOnline(value: boolean) {
       isOnline = value;
       for (const tab of tabs) tab.onWake?.();
     },
-    /** The next response of a region that is behind ends the wait. */
-    skipWait() {
-      browser.onResponse = (response) =>
-        'isBehind' in response && response.isBehind && (aheadMillis += 5_000);
-    },
+
     /** Replaces parts of a stored record. */
     alter: (id: string, change: (record: EntityRecord) => Partial<EntityRecord>) =>
       browser.store.update(`item/${id}`, (record) => record && { ...record, ...change(record) }),
@@ -66,7 +62,7 @@ function startBrowser(rules: LiveRules<LiveDeclaration>['item'] = {}) {
           if (!isOnline) throw new TypeError('network error');
           browser.requests.push(request);
           const response = await service.sync(caller, request);
-          await browser.onResponse(response);
+          await browser.onResponse();
           return response;
         },
         async watch(request, onEvent, signal) {
@@ -92,7 +88,7 @@ function startBrowser(rules: LiveRules<LiveDeclaration>['item'] = {}) {
           return () => tabs.delete(tab);
         },
         isVisible: () => isVisible,
-        wallMillis: () => Date.now() + aheadMillis,
+        wallMillis: Date.now,
         after(millis, callback) {
           const timer =
             millis >= 10_000 && millis % 10_000 === 0 ? undefined : setTimeout(callback, millis / 20);
@@ -194,17 +190,20 @@ describe('a change', () => {
     expect(item.current().pending).toBe(0);
   });
 
-  it('throws when 1 000 are pending, which are then sent 100 at a time', async () => {
+  it('throws when 1 000 are pending, which are then sent 100 at a time, and of which the last 100 are kept', async () => {
     const browser = startBrowser();
     const { item } = await browser.openOffline('many');
     for (let count = 0; count < 1_000; count += 1) item.change(like);
     expect(() => item.change(like)).toThrow(expect.objectContaining({ code: 'overloaded' }));
     expect(item.current()).toMatchObject({ value: { likes: 1_000 }, pending: 1_000 });
+    browser.requests.length = 0;
+    item.subscribe(() => item.current().pending < 900 && browser.setOnline(false));
     browser.setOnline(true);
-    await item.saved();
-    expect(await stored('many')).toMatchObject({ likes: 1_000 });
-    expect(Math.max(...browser.requests.map(({ changes }) => changes.length))).toBe(100);
-    expect((await browser.store.readAll())[0]?.changes).toHaveLength(100);
+    await expect.poll(() => item.current().pending).toBeLessThan(900);
+    expect(browser.requests[0]?.changes).toHaveLength(100);
+    const { pending, value } = item.current();
+    expect([value?.likes, (await stored('many'))?.likes]).toEqual([1_000, 1_000 - pending]);
+    expect((await browser.store.readAll())[0]?.changes).toHaveLength(pending + 100);
   });
 
   it('shares a request with others up to 64 KiB', async () => {
@@ -307,7 +306,7 @@ describe('a page that has seen a version which was lost with a database', () => 
       return { seen, after: seen, texts: { body: { ...body!, document, seen } } };
     });
     browser.setOnline(false);
-    browser.skipWait();
+
     const item = browser.open().item(id);
     const note = liveText(item, 'body');
     keep(item, note);
@@ -336,6 +335,24 @@ describe('a page that has seen a version which was lost with a database', () => 
 });
 
 describe('a text', () => {
+  it('is not refused if the region catches up between the edit and the read', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('late');
+    const doc = new Y.Doc();
+    const updates: string[] = [];
+    doc.on('update', (update: Uint8Array) => updates.push(Buffer.from(update).toString('base64')));
+    for (const character of 'ba') doc.getText('text').insert(0, character);
+    const [first, second] = updates.map((update) => ({ field: 'body', op: 'update', update }) as const);
+    keep(liveText(item, 'body'));
+    item.change(second!);
+    browser.onResponse = () => {
+      browser.onResponse = () => undefined;
+      return items().change('late', first!);
+    };
+    browser.setOnline(true);
+    expect([(await item.saved()).refusals, (await stored('late'))?.body]).toEqual([[], 'ab']);
+  });
+
   it('merges waiting edits, and takes a format back with the edits after it', async () => {
     const browser = startBrowser();
     const { item } = await browser.openOffline('format');
@@ -483,8 +500,7 @@ describe('a list', () => {
     const shown = new Set<number | undefined>();
     list.subscribe(() => shown.add(likes()[0]));
     const untouched = list.current().rows[1];
-    // The list has both changes before the page has their response.
-    await items().change('row-3', like);
+    // The list has the change before the page has its response.
     browser.onResponse = async () => {
       list.loadMore();
       await expect.poll(likes).toHaveLength(3);
@@ -492,14 +508,32 @@ describe('a list', () => {
     live.item('row-1').change(like);
     expect(list.current()).toMatchObject({ state: 'syncing', rows: [{ pending: 1 }, {}] });
     await reach(list, 'fresh');
-    expect([shown, likes()]).toEqual([new Set([2]), [2, 1, 2]]);
+    expect([shown, likes()]).toEqual([new Set([2]), [2, 1, 1]]);
     expect(list.current().rows[1]).toBe(untouched);
 
     browser.onResponse = () => undefined;
     live.item('row-2').delete();
-    expect(likes()).toEqual([2, 2]);
+    expect(likes()).toEqual([2, 1]);
     await reach(list, 'fresh');
-    expect(likes()).toEqual([2, 2]);
+    expect(likes()).toEqual([2, 1]);
+  });
+
+  it('does not go back from a row to an older response', async () => {
+    await items().change('race', set('list', 'race'));
+    const browser = startBrowser();
+    const live = browser.open();
+    const [item, list] = [live.item('race'), live.item.list('byList', { where: { list: 'race' } })];
+    const shown = new Set<number | undefined>();
+    browser.onResponse = async () => {
+      browser.onResponse = () => undefined;
+      await items().change('race', like);
+      await expect.poll(() => list.current().rows[0]?.value.likes).toBe(1);
+      item.subscribe(() => shown.add(item.current().value?.likes));
+      item.change(like);
+    };
+    keep(item, list);
+    await reach(item, 'fresh');
+    expect(shown).toEqual(new Set([2]));
   });
 
   it('is denied with the reason of the rule', async () => {
