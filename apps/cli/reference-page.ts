@@ -19,9 +19,12 @@ atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --to
 | --- | --- | --- |
 | \`--settings <file>\` | YAML with \`endpoints\` (a URL per region), \`system\`, \`tokenFile\` and \`ca\`. The options below and \`ATOLL_TOKEN\` override it | \`ATOLL_OPERATOR_SETTINGS\`, unless \`--endpoint\` or \`ATOLL_ENDPOINTS\` names the regions |
 | \`--endpoint <region=url...>\` | regions and their URLs | \`ATOLL_ENDPOINTS\`, separated by semicolons |
+| \`--system <name>\` | the system of the regions | \`ATOLL_SYSTEM\`, else the system that responds first |
 | \`--token <token>\` | bearer token | \`ATOLL_TOKEN\` |
 | \`--region <name>\` | the region that gets the request | the first region |
 | \`--port-base <port>\` | first port of the development stack | \`${portBaseDefault}\` |
+
+Each request names its region and system. If a URL leads to another one, that refuses the request, and the command ends with exit code 2. Set \`ATOLL_SYSTEM\` wherever you set \`ATOLL_ENDPOINTS\`: without it, a command notices another system only if it asks two regions. With \`--port-base\` or \`--settings\`, a command ignores both variables.
 
 ## While you develop
 
@@ -52,7 +55,7 @@ This page is generated from the program. To update it, run \`npm run test:one --
 `;
 
 /** Options that the introduction explains. */
-const common: ReadonlySet<string> = new Set(['--port-base', '--endpoint', '--token', '--region']);
+const common: ReadonlySet<string> = new Set(['--port-base', '--endpoint', '--system', '--token', '--region']);
 
 /** `--settings` of a command without endpoints is another file. */
 function isCommon({ long = '' }: Option, { options }: Command): boolean {

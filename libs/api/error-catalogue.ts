@@ -477,6 +477,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning: 'The service does not have this method and path.',
     whatToDo: 'See /docs or /openapi.json.',
   },
+  wrong_region: {
+    httpStatus: 421,
+    grpcStatus: 'FAILED_PRECONDITION',
+    title: 'The address leads to another region or system',
+    meaning:
+      'The request names a region in `Atoll-Expect-Region`, or a system in `Atoll-Expect-System`, and another one has received it. The client and the command line send both. Nothing was written.',
+    whatToDo:
+      'Correct the address of the region: in `ATOLL_ENDPOINTS`, in the option `regions` of the client, or in the balancer.',
+  },
   internal: {
     httpStatus: 500,
     grpcStatus: 'INTERNAL',

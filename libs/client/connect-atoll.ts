@@ -7,10 +7,12 @@ import { createSession, type Session } from './session/session.js';
 import { SharedFeeds } from './session/shared-feeds.js';
 
 export interface AtollOptions {
-  /** Base URL of each region, for example `{ us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' }`. */
+  /** Base URL of each region, for example `{ us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' }`. The names must be those of the regions. */
   readonly regions: Readonly<Record<string, string>>;
   /** This region is asked first. The others are asked in their order when it is down. */
   readonly nearest: string;
+  /** `ATOLL_SYSTEM` of the regions. Another system refuses the requests. Default: the system that responds first. */
+  readonly system?: string | undefined;
   /** Access token, if the regions require one. */
   readonly token?: string | undefined;
   /**
@@ -52,8 +54,9 @@ export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D>
     if (!/^https?:$/.test(protocolOf(url)))
       throw invalid(`the address of region ${region} is not a URL like http://atoll.${region}:7410: ${url}`);
   }
+  const system = { name: options.system };
   const regions = Object.entries(urls).map(([region, url]) =>
-    createRegionClient({ region, url, ...(token !== undefined && { token }) }),
+    createRegionClient({ region, system, url, ...(token !== undefined && { token }) }),
   );
   return combineRegions(regions, options);
 }
@@ -67,7 +70,7 @@ export function combineRegions<D>(
     timeoutMillis = timeoutMillisDefault,
     refreshMillis = refreshMillisDefault,
     clock = systemClock,
-  }: Omit<AtollOptions, 'regions' | 'token'> &
+  }: Omit<AtollOptions, 'regions' | 'system' | 'token'> &
     Partial<Pick<ClientContext, 'refreshMillis'>> & { readonly clock?: Clock },
 ): AtollClient<D> {
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));

@@ -1,5 +1,5 @@
 import { sleep, type Clock } from './clock.js';
-import type { AtollError } from './errors.js';
+import { RequestRefused, type AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import { decideRetry, noAttempts, showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { backoffMillis, classifyFailure } from './retry.js';
@@ -166,7 +166,15 @@ export class Failover {
 
   private async sendCheck(target: Target): Promise<boolean> {
     const sentMillis = this.clock.monotonicMillis();
-    const isReady = await target.client.isReady(this.options.connectMillis);
+    let isReady: boolean | undefined;
+    try {
+      isReady = await target.client.isReady(this.options.connectMillis);
+    } catch (error) {
+      if (!(error instanceof RequestRefused)) throw error;
+      // The address is wrong. The next call reports that.
+      target.isDown = false;
+      return false;
+    }
     if (isReady === true) target.readyMillis = this.clock.monotonicMillis();
     // In a region that is slow under load, health requests are late as well. It responds to other calls in the meantime.
     const isSilent = isReady === undefined && target.respondedMillis < sentMillis;

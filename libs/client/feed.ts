@@ -40,7 +40,7 @@ export async function openFeed(
     headers: { accept: 'text/event-stream' },
     ...options,
   });
-  if (stream.statusCode !== 200) throw await errorOf(stream, connection.name);
+  if (stream.statusCode !== 200) throw await errorOfStream(stream, connection.name);
   const events = eventsOf(stream);
   const first = await events.next();
   if (first.done === true || first.value.id === undefined)
@@ -54,13 +54,13 @@ export async function openFeed(
   };
 }
 
-/** The error of a feed that did not start. A proxy may have sent it, without a problem. */
-async function errorOf(stream: IncomingMessage, name: string): Promise<Error> {
+/** The error in a response whose body was not read yet. A proxy may have sent it, without a problem. */
+export async function errorOfStream(stream: IncomingMessage, name: string): Promise<Error> {
   let text = '';
   stream.setEncoding('utf8');
   for await (const chunk of stream) text += chunk as string;
   return (
-    problemIn(text) ?? new NoResponse(`${name}: the feed failed with status ${stream.statusCode}`, false)
+    problemIn(text) ?? new NoResponse(`${name}: the request failed with status ${stream.statusCode}`, false)
   );
 }
 

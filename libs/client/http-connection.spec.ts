@@ -5,7 +5,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { NoResponse, RequestRefused } from './errors.js';
 import { connectHttp } from './http-connection.js';
 
-const server = createServer((request, response) => response.end(request.url));
+/** Responds with the path, as region us of the system that the first part of the path names. */
+const server = createServer(({ url = '' }, response) => {
+  response.writeHead(200, { 'atoll-region': 'us', 'atoll-system': url.split('/')[1] }).end(url);
+});
 let port: number;
 beforeAll(async () => {
   server.listen(0, '127.0.0.1');
@@ -26,6 +29,17 @@ describe('connectHttp', () => {
     const connection = connectHttp(`http://127.0.0.1:${port}${prefix}`);
     expect((await connection.call(call)).text).toBe(expected);
     connection.close();
+  });
+
+  it('keeps to the system that responds first, and to its region', async () => {
+    const system = {};
+    const callAs = (region: string, name: string) => {
+      const connection = connectHttp(`http://127.0.0.1:${port}/${name}`, undefined, name, { region, system });
+      return connection.call(call).finally(() => connection.close());
+    };
+    await expect(callAs('eu', 'staging')).rejects.toMatchObject({ code: 'wrong_region' });
+    await callAs('us', 'production');
+    await expect(callAs('us', 'staging')).rejects.toThrow("of system 'staging', not of system 'production'");
   });
 
   it('accepts an IPv6 address in brackets', async () => {

@@ -25,12 +25,26 @@ export interface HttpResponse {
 export interface HttpConnection {
   /** For error messages. */
   readonly name: string;
-  /** @throws NoResponse; RequestRefused if a header value cannot be sent */
+  /** @throws NoResponse; RequestRefused if a header value cannot be sent, or another region has responded */
   call(call: HttpCall): Promise<HttpResponse>;
   /** Resolves when the headers have arrived. The body has no timeout; the caller reads it. @throws as `call` */
   open(call: HttpCall): Promise<IncomingMessage>;
   close(): void;
 }
+
+/** The system of several regions. All their connections share this object. Without a name, the first response sets it. */
+export interface ExpectedSystem {
+  name?: string | undefined;
+}
+
+/** Whom the requests of a connection are for. Any other region refuses them with `wrong_region`. */
+export interface ExpectedRegion {
+  readonly region: string;
+  readonly system: ExpectedSystem;
+}
+
+/** The HTTP status of `wrong_region`. */
+export const misdirectedStatus = 421;
 
 /** Further requests queue in the client. More connections would only move the queue to the region. */
 const socketsMax = 64;
@@ -39,7 +53,12 @@ const socketsMax = 64;
  * @param url for example `http://127.0.0.1:7410`; a path in it is a prefix of all requests
  * @param name of the connection in error messages
  */
-export function connectHttp(url: string, token?: string, name = url): HttpConnection {
+export function connectHttp(
+  url: string,
+  token?: string,
+  name = url,
+  expected?: ExpectedRegion,
+): HttpConnection {
   const base = new URL(url);
   const host = base.hostname.replace(/^\[(.*)\]$/, '$1');
   const prefix = base.pathname.replace(/\/+$/, '');
@@ -53,6 +72,8 @@ export function connectHttp(url: string, token?: string, name = url): HttpConnec
       accept: 'application/json, application/problem+json, text/event-stream',
       ...(body ? { 'content-type': 'application/json', 'content-length': String(body.length) } : {}),
       ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
+      ...(expected && { 'atoll-expect-region': expected.region }),
+      ...(expected?.system.name !== undefined && { 'atoll-expect-system': expected.system.name }),
       ...call.headers,
     };
     checkHeaders(headers);
@@ -88,7 +109,10 @@ export function connectHttp(url: string, token?: string, name = url): HttpConnec
       outgoing.once('close', () => clearTimeout(timer));
       outgoing.once('response', (response) => {
         if (!useAgent) clearTimeout(timer);
-        resolve(response);
+        const refusal = expected && checkSender(response, expected, name);
+        if (refusal === undefined) return resolve(response);
+        reject(refusal);
+        response.destroy();
       });
       outgoing.end(body);
     });
@@ -107,6 +131,32 @@ export function connectHttp(url: string, token?: string, name = url): HttpConnec
     },
     close: () => agent.destroy(),
   };
+}
+
+/**
+ * Notices a wrong region that has not refused the request: the name of the system was not known yet, or a proxy has dropped the
+ * headers.
+ */
+function checkSender(
+  { statusCode, headers }: IncomingMessage,
+  expected: ExpectedRegion,
+  name: string,
+): RequestRefused | undefined {
+  const { 'atoll-region': region, 'atoll-system': system } = headers;
+  if (statusCode === misdirectedStatus || typeof region !== 'string' || typeof system !== 'string')
+    return undefined;
+  if (region === expected.region && system === (expected.system.name ??= system)) return undefined;
+  const other = region === expected.region ? `, not of system '${expected.system.name}'` : '';
+  return new RequestRefused({
+    status: misdirectedStatus,
+    code: 'wrong_region',
+    title: 'Another region has responded',
+    retryable: false,
+    detail: `${name} is region '${region}' of system '${system}'${other}. It may have executed the request. Correct the address.`,
+    requestId: '',
+    region,
+    errors: [],
+  });
 }
 
 /** The code that a region gives for an invalid value of the header; `invalid_request` for all others. */

@@ -1,7 +1,13 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { isBadGateway, NoResponse, RequestRefused } from './errors.js';
-import { openFeed, type Feed, type FeedQuery } from './feed.js';
-import { connectHttp, type HttpResponse, type HttpCall } from './http-connection.js';
+import { errorOfStream, openFeed, type Feed, type FeedQuery } from './feed.js';
+import {
+  connectHttp,
+  misdirectedStatus,
+  type ExpectedSystem,
+  type HttpResponse,
+  type HttpCall,
+} from './http-connection.js';
 import type {
   BarrierState,
   BatchChange,
@@ -104,7 +110,11 @@ export interface RegionClient {
   /** Any other POST, for example to `/v1/admin/shards/3/handover`. It is repeated like `get`, so it must be idempotent. */
   post<Body>(path: string, body: object, options?: Pick<CallOptions, 'maxWaitMillis'>): Promise<Body>;
   text(path: string): Promise<string>;
-  /** Whether the region serves requests; `undefined` if no process responds in time. Uses a connection of its own. */
+  /**
+   * Whether the region serves requests; `undefined` if no process responds in time. Uses a connection of its own.
+   *
+   * @throws RequestRefused `wrong_region`
+   */
   isReady(withinMillis?: number): Promise<boolean | undefined>;
   close(): void;
 }
@@ -118,7 +128,10 @@ export interface ReadManyOptions extends CallOptions {
 }
 
 export interface RegionClientOptions {
+  /** Any other region refuses the requests. */
   readonly region: string;
+  /** Give the clients of all regions the same object. Absent: the system that responds first. */
+  readonly system?: ExpectedSystem;
   /** For example `http://127.0.0.1:7410`. */
   readonly url: string;
   /** Bearer token, if the region requires one. */
@@ -137,12 +150,13 @@ interface Call extends Omit<HttpCall, 'timeoutMillis'> {
 
 export function createRegionClient({
   region,
+  system = {},
   url,
   token,
   timeoutMillis = timeoutMillisDefault,
 }: RegionClientOptions): RegionClient {
   const name = `${region} at ${url}`;
-  const connection = connectHttp(url, token, name);
+  const connection = connectHttp(url, token, name, { region, system });
 
   const call = async ({ options, headers, ...rest }: Call): Promise<HttpResponse> => {
     const response = await connection.call({
@@ -181,6 +195,7 @@ export function createRegionClient({
       const health = { method: 'GET', path: '/readyz', timeoutMillis: withinMillis } as const;
       try {
         const response = await connection.open(health);
+        if (response.statusCode === misdirectedStatus) throw await errorOfStream(response, name);
         response.destroy();
         if (response.statusCode === 200) return true;
         // Without this header, a balancer has responded.

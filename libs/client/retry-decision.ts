@@ -56,7 +56,9 @@ export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
 function withFailure(attempts: Attempts, { error, region, regions }: Failure): Attempts {
   const { failed, refused, refusal } = attempts;
   if (error.retryable) return { ...attempts, failed: [...failed, region] };
-  if (refusal !== undefined) return { ...attempts, refused: [...refused, region] };
+  // A wrong address of the nearest region fails at once, so it is noticed. One of another region must not end a failover.
+  const isSkipped = error.code === 'wrong_region' && region !== regions[0];
+  if (refusal !== undefined || isSkipped) return { ...attempts, refused: [...refused, region] };
   const named = regionsNamedIn(error);
   return { failed, refused: regions.filter((one) => one === region || !named.includes(one)), refusal: error };
 }

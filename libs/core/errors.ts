@@ -58,6 +58,7 @@ export const errorCodes = [
   'unauthenticated',
   'permission_denied',
   'route_not_found',
+  'wrong_region',
   'internal',
 ] as const;
 

@@ -54,16 +54,19 @@ export function connectRegions<D, Region extends string>({
   regions: urls,
   adminRegions,
   token,
-}: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>): {
+}: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>, systemName?: string): {
   readonly atoll: ConnectedAtoll<D, Region>;
   /** Of the admin addresses. */
   readonly regionClients: readonly RegionClient[];
+  /** @throws RequestRefused `wrong_region` if an address leads to another region or system */
+  readonly checkAddresses: () => Promise<unknown>;
   readonly close: () => void;
 } {
   const regions = Object.keys(urls) as Region[];
+  const system = { name: systemName };
   const connect = (addresses: typeof urls): readonly RegionClient[] =>
     regions.map((region) =>
-      createRegionClient({ region, url: addresses[region], ...(token !== undefined && { token }) }),
+      createRegionClient({ region, system, url: addresses[region], ...(token !== undefined && { token }) }),
     );
   const [regionClients, servingClients] = [connect(adminRegions), connect(urls)];
   const clients = servingClients.map((client) => combineRegions<D>([client], { nearest: client.region }));
@@ -109,6 +112,7 @@ export function connectRegions<D, Region extends string>({
       everywhere: (work) => Promise.all(regions.map((region) => work(sessions[region], region))),
     },
     regionClients,
+    checkAddresses: () => Promise.all([...regionClients, ...servingClients].map((client) => client.isReady())),
     close: () => {
       for (const client of [...clients, ...regionClients]) client.close();
     },

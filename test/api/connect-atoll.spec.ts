@@ -670,3 +670,26 @@ describe('taking units', () => {
     },
   );
 });
+
+describe('an address that leads to another region or system', () => {
+  it('fails the call if it is that of the nearest region, also after a health request', async () => {
+    const id = newId();
+    const urls = { us: doors.us.url, eu: doors.eu.url };
+    for (const options of [{ regions: { ...urls, us: urls.eu } }, { regions: urls, system: 'staging' }]) {
+      const atoll = connectAtoll<Shop>({ ...options, nearest: 'us' });
+      await atoll.isReady();
+      const write = atoll.session().cart.change(id, add('tea', 1));
+      await expect(write).rejects.toMatchObject({ code: 'wrong_region', retryable: false });
+      atoll.close();
+    }
+    expect(await everywhere(async (session) => (await session.cart.read(id)).value)).toEqual([null, null]);
+  });
+
+  it('is skipped in a failover', async () => {
+    await doors.us.close();
+    const regions = { us: doors.us.url, ap: doors.eu.url, eu: doors.eu.url };
+    const atoll = connectAtoll<Shop>({ regions, nearest: 'us' });
+    expect((await atoll.session().cart.read(newId())).region).toBe('eu');
+    atoll.close();
+  });
+});

@@ -204,3 +204,13 @@ describe('the console', () => {
     }
   });
 });
+
+it('shows nothing of a region under the name of another one', async () => {
+  const misdirected = await serveConsole({ port: 0, regions: [{ region: 'eu', url: base, token }] });
+  const response = await fetch(`${misdirected.url}/api/regions/eu/v1/types`);
+  expect([response.status, await response.json()]).toMatchObject([
+    421,
+    { code: 'wrong_region', region: 'us' },
+  ]);
+  await misdirected.close();
+});

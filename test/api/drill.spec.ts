@@ -208,7 +208,8 @@ describe('a drill on a deployed system', () => {
     await rm(directory, { recursive: true });
   });
 
-  const runDeployed = (steps: DeployedDrillPlan<Shop, 'us' | 'eu'>['steps']) =>
+  type DeployedPlan = DeployedDrillPlan<Shop, 'us' | 'eu'>;
+  const runDeployed = (steps: DeployedPlan['steps'], changes: Partial<DeployedPlan> = {}) =>
     drillDeployed<Shop, 'us' | 'eu'>('deployed', {
       regions: atoll.regions,
       perSecond: 20,
@@ -217,6 +218,7 @@ describe('a drill on a deployed system', () => {
       load: (client, turn) =>
         client.session().cart.change(`${turn % 3}`, { field: 'views', op: 'increment', by: 1 }),
       expect: { failedRequests: 0, lostWrites: 0 },
+      ...changes,
     }).run({ reports: directory, say: (line) => lines.push(line) });
   const commands = (): readonly string[] => lines.filter((line) => line.startsWith('$ '));
   const isHealthy = async (): Promise<void> => {
@@ -234,6 +236,15 @@ describe('a drill on a deployed system', () => {
     expect(report.steps.map(({ name }) => name)).toEqual(['eu is cut off', 'end of: eu is cut off']);
     expect(commands()).toEqual([`$ ${cut.run}`, `$ ${cut.revert}`]);
     expect((await readdir(directory)).sort()).toEqual(['deployed.html', 'deployed.json']);
+  });
+
+  it('does not begin if an address leads to another region or system', async () => {
+    const { us, eu } = atoll.regions;
+    for (const changes of [{ regions: { us: eu, eu: us } }, { system: 'staging' }]) {
+      const running = runDeployed({ fault: { run: 'true', revert: 'true' } }, changes);
+      await expect(running).rejects.toMatchObject({ code: 'wrong_region' });
+    }
+    expect(commands()).toEqual([]);
   });
 
   it('refuses a fault without the command that reverts it', () => {

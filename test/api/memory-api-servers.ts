@@ -172,7 +172,10 @@ export class MemoryApiServers {
     const settings: DynamicModule = {
       module: SettingsModule,
       providers: [
-        { provide: SETTINGS, useValue: { region, tokens: [...tokens] } satisfies Partial<Settings> },
+        {
+          provide: SETTINGS,
+          useValue: { system: 'default', region, tokens: [...tokens] } satisfies Partial<Settings>,
+        },
         { provide: HOST, useValue: host },
         { provide: DECLARED_TYPES, useValue: types },
         { provide: CERTIFICATES, useFactory: () => this.certificates },

@@ -7,6 +7,7 @@ import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { buildProgram } from '../program.js';
 import { dryRunNote } from '../terminal/output.js';
+import { readEndpoints } from './endpoints.js';
 
 const types = defineAtoll({
   entities: {
@@ -448,6 +449,56 @@ describe('atoll region', () => {
       /unknown option/,
     );
     expect((await atoll(['region', 'add', 'eu'])).code).toBe(2);
+  });
+});
+
+describe('with an address that leads to another region or system', () => {
+  const swapped = (): readonly string[] =>
+    endpoints.map((one) => one.replace(/^\w+/, (name) => (name === 'us' ? 'eu' : 'us')));
+  afterEach(() => void vi.unstubAllEnvs());
+
+  it.each([
+    'escrow drain --region eu --to eu --apply',
+    'change cart misdirected --set coupon=A --region eu',
+    'get cart misdirected --everywhere',
+    'status',
+    'wait --converged',
+    'watch --region eu',
+    'handover --all --to eu --apply',
+    'region join eu --apply',
+    'region remove eu --apply',
+    'export cart --region eu',
+  ])('atoll %s fails, and no region acts', async (command) => {
+    const audited = (): number => apiServers.at('us').audited.length + apiServers.at('eu').audited.length;
+    const before = audited();
+    for (const { code, out, err } of [
+      await atoll(command.split(' '), swapped()),
+      await atoll([...command.split(' '), '--system', 'production']),
+    ]) {
+      expect([code, out]).toEqual([2, '']);
+      expect(err).toMatch(/wrong_region.*leads to region '(us|eu)' of system 'default'/);
+    }
+    expect(audited()).toBe(before);
+    expect((await atoll(['get', 'cart', 'misdirected', '--everywhere'])).code).toBe(4);
+  });
+
+  it('takes the system from ATOLL_SYSTEM', async () => {
+    vi.stubEnv('ATOLL_SYSTEM', 'production');
+    expect((await atoll(['status'])).err).toContain("of system 'production'");
+    expect((await atoll(['type', 'status', '--system', 'default'])).code).toBe(0);
+  });
+
+  it.each(['region kill eu', 'link cut eu'])(
+    'atoll %s leaves the development stack alone',
+    async (command) => {
+      const { code, err } = await atoll(command.split(' '));
+      expect([code, err]).toEqual([2, expect.stringContaining('only on the development stack')]);
+    },
+  );
+
+  it('--port-base selects the development stack although ATOLL_ENDPOINTS is set', async () => {
+    vi.stubEnv('ATOLL_ENDPOINTS', endpoints.join(';'));
+    await expect(readEndpoints({ portBase: 1 })).rejects.toThrow('no development stack runs');
   });
 });
 

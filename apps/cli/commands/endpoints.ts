@@ -1,4 +1,5 @@
-import { Option, type Command } from 'commander';
+import type { Command } from 'commander';
+import type { DevStack } from '@atoll/devstack/stack.js';
 import { createRegionClient, type RegionClient, type RegionClientOptions } from '@atoll/client/admin';
 import { usage } from '../terminal/exit.js';
 import { readCount } from './invocation.js';
@@ -6,26 +7,31 @@ import { findRunningStack, portBaseDefault } from './running-stack.js';
 
 /** Options that select the regions a command sends requests to. */
 export interface EndpointFlags {
-  readonly portBase: number;
+  readonly portBase?: number;
   /** Path of the operator.yaml of `atoll init`. */
   readonly settings?: string;
   /** `region=url` each. Without it: the regions of the running development stack. */
   readonly endpoint?: readonly string[];
+  readonly system?: string;
   readonly token?: string;
   readonly region?: string;
 }
 
 export function addEndpointOptions(command: Command, { withRegion = true } = {}): Command {
   command
-    .addOption(
-      new Option('--port-base <port>', 'first port of the development stack on this machine')
-        .default(portBaseDefault)
-        .argParser(readCount),
+    .option(
+      '--port-base <port>',
+      `first port of the development stack on this machine (default: ${portBaseDefault})`,
+      readCount,
     )
     .option('--settings <file>', 'the operator.yaml of deployed regions (or ATOLL_OPERATOR_SETTINGS)')
     .option(
       '--endpoint <region=url...>',
       'deployed regions, instead of a development stack (or ATOLL_ENDPOINTS)',
+    )
+    .option(
+      '--system <name>',
+      'the system of the regions; any other one refuses the command (or ATOLL_SYSTEM)',
     )
     .option('--token <token>', 'bearer token (or ATOLL_TOKEN)');
   if (withRegion) command.option('--region <name>', 'the region that gets the request; default: the first');
@@ -33,22 +39,42 @@ export function addEndpointOptions(command: Command, { withRegion = true } = {})
 }
 
 /**
- * The regions with the token. The first of these names them: `--endpoint`, `--settings`, ATOLL_ENDPOINTS (`us=http://…;eu=http://…`),
- * ATOLL_OPERATOR_SETTINGS, the running stack. So a variable that was exported for another system never redirects an option.
+ * The deployed regions. The first of these names them: `--endpoint`, `--settings`, ATOLL_ENDPOINTS (`us=http://…;eu=http://…`),
+ * ATOLL_OPERATOR_SETTINGS. With `--port-base`, no variable does. So a variable that was exported for another system never redirects
+ * an option.
  */
+function deployedOf(flags: EndpointFlags): {
+  readonly named: readonly string[] | undefined;
+  readonly path: string | undefined;
+  readonly system: string | undefined;
+} {
+  const environment = flags.portBase === undefined && flags.settings === undefined ? process.env : {};
+  const ofVariable = (environment['ATOLL_ENDPOINTS'] ?? '').split(';').filter((part) => part !== '');
+  const named = flags.endpoint ?? (ofVariable.length > 0 ? ofVariable : undefined);
+  // The token of an exported file is only for the regions of that file.
+  const path = flags.settings ?? (named === undefined ? environment['ATOLL_OPERATOR_SETTINGS'] : undefined);
+  return { named, path, system: flags.system ?? (environment['ATOLL_SYSTEM'] || undefined) };
+}
+
+/** The stack for a command that has no effect on deployed regions. @throws CommandFailed if such regions are named */
+export function requireStack(flags: EndpointFlags): Promise<DevStack> {
+  if (!Object.values(deployedOf(flags)).some(Boolean)) return findRunningStack(flags.portBase);
+  throw usage(
+    'this command works only on the development stack, but an option or a variable names deployed regions. For the stack, give only --port-base',
+  );
+}
+
+/** The deployed regions, else those of the running stack, with the token. */
 export async function readEndpoints(
   flags: EndpointFlags,
-): Promise<readonly Pick<RegionClientOptions, 'region' | 'url' | 'token'>[]> {
-  const ofVariable = (process.env['ATOLL_ENDPOINTS'] ?? '').split(';').filter((part) => part !== '');
-  const named =
-    flags.endpoint ?? (flags.settings === undefined && ofVariable.length > 0 ? ofVariable : undefined);
-  // The token of an exported file is only for the regions of that file.
-  const path = flags.settings ?? (named === undefined ? process.env['ATOLL_OPERATOR_SETTINGS'] : undefined);
+): Promise<readonly Pick<RegionClientOptions, 'region' | 'system' | 'url' | 'token'>[]> {
+  const { named, path, system: name } = deployedOf(flags);
   const file = path ? (await import('../init/operator-settings.js')).useOperatorSettings(path) : undefined;
   const token = flags.token ?? (process.env['ATOLL_TOKEN'] || file?.readToken());
+  const system = { name: name ?? file?.system };
   const given = named ?? file?.listEndpoints() ?? [];
   const endpoints = given.length > 0 ? given.map(readEndpoint) : await endpointsOfStack(flags.portBase);
-  return endpoints.map(([region, url]) => ({ region, url, ...(token ? { token } : {}) }));
+  return endpoints.map(([region, url]) => ({ region, system, url, ...(token ? { token } : {}) }));
 }
 
 /** A client for each of `readEndpoints`. */
@@ -69,7 +95,7 @@ export function chooseRegion(regions: readonly RegionClient[], name: string | un
   throw usage(`there is no region ${name}; the regions are ${known}`);
 }
 
-async function endpointsOfStack(portBase: number): Promise<readonly (readonly [string, string])[]> {
+async function endpointsOfStack(portBase?: number): Promise<readonly (readonly [string, string])[]> {
   const { regions } = await findRunningStack(portBase);
   return regions.map(({ region, ports }) => [region, `http://127.0.0.1:${ports.http}`]);
 }

@@ -5,9 +5,8 @@ import type { DevStack } from '@atoll/devstack/stack.js';
 import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import type { Table } from '../terminal/table.js';
-import { addEndpointOptions, type EndpointFlags } from './endpoints.js';
+import { addEndpointOptions, requireStack, type EndpointFlags } from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';
-import { findRunningStack } from './running-stack.js';
 
 interface LinkFlags extends EndpointFlags {
   readonly oneWay?: boolean;
@@ -84,8 +83,8 @@ interface OpenLinks {
   readonly links: typeof devstackLinks;
 }
 
-async function openLinks({ portBase }: LinkFlags): Promise<OpenLinks> {
-  return { stack: await findRunningStack(portBase), links: await import('@atoll/devstack/links.js') };
+async function openLinks(flags: LinkFlags): Promise<OpenLinks> {
+  return { stack: await requireStack(flags), links: await import('@atoll/devstack/links.js') };
 }
 
 function arrow({ oneWay }: LinkFlags): string {

@@ -10,9 +10,14 @@ import {
 } from '@atoll/client/admin';
 import { exitCodes, usage } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
-import { addEndpointOptions, chooseRegion, connectRegions, type EndpointFlags } from './endpoints.js';
+import {
+  addEndpointOptions,
+  chooseRegion,
+  connectRegions,
+  requireStack,
+  type EndpointFlags,
+} from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';
-import { findRunningStack } from './running-stack.js';
 
 interface RegionFlags extends EndpointFlags {
   readonly strongMember?: boolean;
@@ -75,9 +80,9 @@ function addControl(
   done: string,
 ): Command {
   return addEndpointOptions(parent.command(control).argument('<region>'), { withRegion: false }).action(
-    (region: string, { portBase }: EndpointFlags) =>
+    (region: string, flags: EndpointFlags) =>
       invocation.run(async (output) => {
-        const stack = await findRunningStack(portBase);
+        const stack = await requireStack(flags);
         const { attachRegions } = await import('@atoll/devstack/regions/region-controls.js');
         await attachRegions(stack)[control](region);
         output.answer({ region, done }, () => output.say(`${done} ${region}`));

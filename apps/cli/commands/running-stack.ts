@@ -9,7 +9,7 @@ export const portBaseDefault = 7400;
  *
  * @throws CommandFailed `unreachable` if there is none
  */
-export async function findRunningStack(portBase: number): Promise<DevStack> {
+export async function findRunningStack(portBase = portBaseDefault): Promise<DevStack> {
   // Loaded on demand: commands for deployed regions do not need it.
   const [{ findStack }, { DevStackError }] = await Promise.all([
     import('@atoll/devstack/control.js'),

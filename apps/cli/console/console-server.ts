@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { bodyBytesMax, feedHeartbeatMillis, maxWaitMillisMax } from '@atoll/api/limits.js';
 import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError } from '@atoll/client';
-import { createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, type ExpectedSystem, type RegionClient } from '@atoll/client/admin';
 import { connectHttp, type HttpCall, type HttpConnection } from '@atoll/client/internal';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { checkKey } from './check-key.js';
@@ -18,6 +18,7 @@ import { followRegions } from './follow-regions.js';
 /** A region whose requests the console forwards. */
 export interface ConsoleRegion {
   readonly region: string;
+  readonly system?: ExpectedSystem;
   readonly url: string;
   /** Added to every request. The browser never gets it. */
   readonly token?: string | undefined;
@@ -129,10 +130,13 @@ class ConsoleRequests {
   constructor(private readonly options: ConsoleOptions) {
     const { regions } = options;
     this.connections = new Map(
-      regions.map(({ region, url, token }) => [region, connectHttp(url, token, `${region} at ${url}`)]),
+      regions.map(({ region, system = {}, url, token }) => [
+        region,
+        connectHttp(url, token, `${region} at ${url}`, { region, system }),
+      ]),
     );
-    this.clients = regions.map(({ region, url, token }) =>
-      createRegionClient({ region, url, ...(token === undefined ? {} : { token }) }),
+    this.clients = regions.map(({ region, system = {}, url, token }) =>
+      createRegionClient({ region, system, url, ...(token === undefined ? {} : { token }) }),
     );
   }
 

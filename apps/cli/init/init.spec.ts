@@ -195,7 +195,7 @@ describe('atoll init', () => {
 });
 
 describe('operator.yaml', () => {
-  const read = (flags: object) => readEndpoints({ portBase: 0, ...flags });
+  const read = (flags: object) => readEndpoints(flags);
   let settings: string;
   beforeEach(async () => {
     await init(two);

@@ -73,6 +73,7 @@ function exitCodeOfProblem({ code, retryable }: RequestRefused): ExitCode {
     case 'too_large':
     case 'too_deep':
     case 'route_not_found':
+    case 'wrong_region':
       return exitCodes.usage;
     default:
       return retryable ? exitCodes.notConverged : exitCodes.refused;

@@ -8,6 +8,7 @@ import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
 import type { Admission, AdmittedRequest, RequestClass } from '@atoll/engine/writes/admission.js';
 import { addressOfPeer, type AuthenticationFailures } from '../operations/authentication-failures.js';
 import type { BearerTokens, Caller } from '../operations/bearer-tokens.js';
+import { checkAddressee, type Addressee } from '../operations/check-addressee.js';
 import { grpcStatusOf } from './error-status.js';
 import { methodRoles, type ClientRole } from './methods.js';
 
@@ -42,8 +43,7 @@ const requestClasses: Readonly<Record<ClientRole, RequestClass>> = {
   admin: 'operate',
 };
 
-export interface ClientRulesOptions {
-  readonly region: string;
+export interface ClientRulesOptions extends Addressee {
   readonly tokens: BearerTokens;
   readonly failures: AuthenticationFailures;
   readonly admission: Admission;
@@ -53,6 +53,7 @@ export interface ClientRulesOptions {
 
 /** Rules of `atoll.v1.Atoll`: a token with the role of the method, and the same limits as for HTTP. */
 export function clientRules({
+  system,
   region,
   tokens,
   failures,
@@ -70,6 +71,7 @@ export function clientRules({
   return {
     accept: (headers) => {
       const { path, metadata } = headers;
+      checkAddressee({ system, region }, (name) => textOf(metadata, name));
       const caller = identify(headers);
       const role = methodRoles.get(path.slice(path.lastIndexOf('/') + 1));
       if (role === undefined) throw new OperatingError('permission_denied', `No role may call ${path}.`);

@@ -21,7 +21,8 @@ import { publicRules } from '@atoll/adapters/grpc/public-rules.js';
 import { protoRoot } from '@atoll/adapters/grpc/proto-path.js';
 import { serverCredentialsOf, type TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { UnidentifiedConnections } from '@atoll/adapters/grpc/unidentified-connections.js';
-import { CERTIFICATES, ENGINE, PEER_SERVICE, REGION_API, TELEMETRY } from '../injection-tokens.js';
+import type { Settings } from '../config/settings.js';
+import { CERTIFICATES, ENGINE, PEER_SERVICE, REGION_API, SETTINGS, TELEMETRY } from '../injection-tokens.js';
 import { addressOfPeer, AuthenticationFailures } from '../operations/authentication-failures.js';
 import { BearerTokens } from '../operations/bearer-tokens.js';
 import type { RegionApi } from '../operations/region-api.js';
@@ -61,6 +62,7 @@ export class GrpcServer implements OnModuleDestroy {
   private readonly clientCalls = new Set<CallTicket>();
 
   constructor(
+    @Inject(SETTINGS) private readonly settings: Settings,
     @Inject(REGION_API) private readonly api: RegionApi,
     @Inject(ENGINE) private readonly engine: Region,
     @Inject(PEER_SERVICE) private readonly peerService: PeerServiceOptions,
@@ -73,12 +75,12 @@ export class GrpcServer implements OnModuleDestroy {
   /** The argument of `app.connectMicroservice`. @param address `host:port` */
   options(address: string): GrpcOptions {
     const { api, tokens, failures } = this;
-    const { region } = api;
+    const { system, region } = this.settings;
     const { admission } = this.engine.process;
     const peers = this.peerOptions();
     const withoutToken = publicRules();
     const rules = new Map<string, ServiceRules>([
-      [clientService, clientRules({ region, tokens, failures, admission, inProgress: this.clientCalls })],
+      [clientService, clientRules({ system, region, tokens, failures, admission, inProgress: this.clientCalls })],
       [peerServiceName, peerRules(peers)],
       ...[healthServiceName, ...reflectionServices].map((service) => [service, withoutToken] as const),
     ]);

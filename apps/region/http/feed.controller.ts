@@ -55,6 +55,7 @@ export class FeedController {
     writer.open({
       'content-type': 'text/event-stream; charset=utf-8',
       'cache-control': 'no-store',
+      'atoll-system': String(reply.getHeader('atoll-system')),
       'atoll-region': this.api.region,
       'atoll-request-id': request.id,
       'x-accel-buffering': 'no',

@@ -89,6 +89,7 @@ export class HttpModule implements OnModuleInit, BeforeApplicationShutdown, OnAp
   onModuleInit(): void {
     if (this.certificates !== undefined) useCertificates(this.fastify, this.certificates);
     installRequestPipeline(this.fastify, {
+      system: this.settings.system,
       region: this.settings.region,
       tokens: this.tokens,
       failures: this.failures,

@@ -5,6 +5,7 @@ import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
 import type { Admission, RequestClass } from '@atoll/engine/writes/admission.js';
 import type { AuthenticationFailures } from '../operations/authentication-failures.js';
 import type { BearerTokens } from '../operations/bearer-tokens.js';
+import { checkAddressee, type Addressee } from '../operations/check-addressee.js';
 import { parseJsonBody } from '../operations/parse-json-body.js';
 import { routeNotFound, type ErrorResponseFilter } from './pipeline/error-response.filter.js';
 import { onClose } from './pipeline/on-close.js';
@@ -14,8 +15,7 @@ import { receiveBody } from './pipeline/receive-body.js';
 import { headerOf, type ApiRequest } from './pipeline/request.js';
 import { rulesOf } from './pipeline/route-rules.js';
 
-export interface PipelineOptions {
-  readonly region: string;
+export interface PipelineOptions extends Addressee {
   readonly tokens: BearerTokens;
   readonly failures: AuthenticationFailures;
   readonly admission: Admission;
@@ -27,7 +27,7 @@ export interface PipelineOptions {
 /** Installs every step that an HTTP request passes, in order. */
 export function installRequestPipeline(
   fastify: FastifyInstance,
-  { region, tokens, failures, admission, isStopping, problems }: PipelineOptions,
+  { system, region, tokens, failures, admission, isStopping, problems }: PipelineOptions,
 ): void {
   const delay = new QueueingDelay();
   fastify.server.on('connection', (socket) => delay.connectionAccepted(socket));
@@ -36,10 +36,16 @@ export function installRequestPipeline(
     attempt(done, () => {
       // 1. Measure the time in the queue. Set the headers that every response has.
       request.queuedMillis = delay.measureMillis(request.raw.socket);
-      reply.headers({ 'atoll-region': region, 'atoll-request-id': request.id, 'cache-control': 'no-store' });
+      reply.headers({
+        'atoll-system': system,
+        'atoll-region': region,
+        'atoll-request-id': request.id,
+        'cache-control': 'no-store',
+      });
       // A balancer of connections moves a client to another process only with its next connection.
       if (isStopping()) reply.header('connection', 'close');
-      // 2. Identify the caller by its bearer token, and check its role. Until here nothing of the body is read.
+      // 2. Check that the request is for this region. Identify the caller, and check its role. Nothing of the body is read yet.
+      checkAddressee({ system, region }, (name) => headerOf(request, name));
       authorize(request, tokens, failures);
       // 3. Reject encodings that are not supported.
       checkEncodings(request);

@@ -78,7 +78,8 @@ export function readRequestContext(headers: RequestHeaders): RequestContext {
 /** Headers of requests, and headers of responses, which a proxy may copy into a request. */
 const knownHeaders: ReadonlySet<string> = new Set([
   ...['atoll-session', 'atoll-consistency', 'atoll-acks', 'atoll-max-wait'],
-  ...['atoll-region', 'atoll-request-id', 'atoll-staleness-ms'],
+  ...['atoll-expect-region', 'atoll-expect-system'],
+  ...['atoll-system', 'atoll-region', 'atoll-request-id', 'atoll-staleness-ms'],
 ]);
 
 /** Without this check, a misspelt header would silently weaken the guarantees of the request. */
@@ -87,7 +88,7 @@ function checkNames(names: Iterable<string>): void {
     if (name.startsWith('atoll-') && !knownHeaders.has(name))
       throw new OperatingError(
         'invalid_request',
-        `There is no header '${name}'. The request headers are Atoll-Session, Atoll-Consistency, Atoll-Acks and Atoll-Max-Wait.`,
+        `There is no header '${name}'. The request headers are Atoll-Session, Atoll-Consistency, Atoll-Acks, Atoll-Max-Wait, Atoll-Expect-Region and Atoll-Expect-System.`,
       );
 }
 

@@ -27,6 +27,8 @@ export interface DeployedDrillPlan<D, Region extends string> extends Omit<
   readonly regions: Readonly<Record<Region, string>>;
   /** The admin address of each region, which also leads to processes that are not ready. Default: `regions`. */
   readonly adminRegions?: Readonly<Record<Region, string>>;
+  /** `ATOLL_SYSTEM` of the regions. The drill does not begin if an address leads to another system or region. */
+  readonly system?: string | undefined;
   /** An access token with the role `admin`. */
   readonly token?: string | undefined;
   /**
@@ -99,8 +101,9 @@ async function runLocked<D, Region extends string>(
   await faults.endAll();
   const signals = endAtSignals(faults, (line) => run.say(`${name}: ${line}`));
   const { regions, adminRegions = regions, token } = plan;
-  const { atoll, close } = connectRegions<D, Region>({ regions, adminRegions, token });
+  const { atoll, checkAddresses, close } = connectRegions<D, Region>({ regions, adminRegions, token }, plan.system);
   try {
+    await checkAddresses();
     const report = await rehearse({ name, plan: { ...plan, steps: stepsOf(plan, faults) } }, atoll, run.say);
     if (signals.isInterrupted()) throw new Error('the drill was interrupted');
     await writeReport(report, run);

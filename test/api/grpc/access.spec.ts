@@ -33,6 +33,17 @@ describe('access over gRPC', () => {
     expect([problem.code, problem.status]).toEqual(['unauthenticated', grpcStatusNumbers.UNAUTHENTICATED]);
   });
 
+  it('refuses a call that names another region or system', async () => {
+    const expecting = (region: string, system: string) => ({
+      ...headersOf('read'),
+      'atoll-expect-region': region,
+      'atoll-expect-system': system,
+    });
+    await us.call('listEntities', { type: 'cart' }, expecting('us', 'default'));
+    for (const headers of [expecting('eu', 'default'), expecting('us', 'staging')])
+      expect((await us.errorOf('listEntities', { type: 'cart' }, headers)).code).toBe('wrong_region');
+  });
+
   it('rejects a feed without a token', async () => {
     const stream = us.stream('followChanges', {});
     const error = await new Promise<{ code: number }>((resolve) =>

@@ -98,6 +98,7 @@ const counted = (from: string, type: string, operation: object, headers: Record<
 /** Produces each error that depends on the state of the regions. */
 const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   not_found: () => get('/v1/entities/cart/none'),
+  wrong_region: () => get('/v1/entities/cart/none', { 'atoll-expect-region': 'eu' }),
   conflict_not_found: () => get('/v1/conflicts/none'),
   event_not_found: () => get('/v1/entities/cart/none/past?before=us~1:0:1'),
   page_of_other_region: () => get('/v1/conflicts?after=eu.1.id'),

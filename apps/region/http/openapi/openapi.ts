@@ -25,6 +25,9 @@ const description = `Active-active replication for services that keep their data
 Every error is an RFC 9457 problem with a \`code\`; docs/reference/errors.md explains each code. gRPC (package \`atoll.v1\`, with
 reflection) has the same operations with the same names.
 
+Every request can name its region in \`Atoll-Expect-Region\`, and its system in \`Atoll-Expect-System\`. Any other region refuses it with
+421 \`wrong_region\`.
+
 Limits: ${bodyBytesMax / mebibyte} MiB per body (${batchBodyBytesMax / mebibyte} MiB for a batch), ${operationsMax} operations per change, ${batchChangesMax} changes per batch, ${entityIdLengthMax} characters per id,
 ${jsonDepthMax} levels and ${jsonValuesMax} values of JSON, ${headerBytesMax / 1024} KiB of headers. Integers must be within ±(2^53−1). Text must not contain U+0000 or lone surrogates. Repeated
 keys, unknown keys and unknown query parameters are errors.`;
@@ -32,6 +35,7 @@ keys, unknown keys and unknown query parameters are errors.`;
 const bearer = 'bearer';
 const text = { type: 'string' } as const;
 const responseHeaders = {
+  'Atoll-System': { description: 'The system of the region', schema: text },
   'Atoll-Region': { description: 'The region that sent the response', schema: text },
   'Atoll-Request-Id': { description: 'Id for support, also part of every problem', schema: text },
   'Atoll-Session': { description: 'Session token for the next request', schema: text },

@@ -20,9 +20,9 @@ export function problemResponses(
   return responses;
 }
 
-/** Errors of reading the body and parameters, which depend only on the format of the request. */
+/** Errors of reading the headers, the body and the parameters, which depend only on the format of the request. */
 export function requestFormatErrors(method: string, parameters: readonly Parameter[]): readonly ErrorCode[] {
-  const codes: ErrorCode[] = [];
+  const codes: ErrorCode[] = ['wrong_region'];
   // The service reads the body of any method except GET.
   if (method !== 'get') codes.push('too_large', 'too_deep', 'invalid_value', 'out_of_range');
   for (const parameter of parameters) {
