@@ -86,6 +86,7 @@ export class MemoryCluster {
   readonly #readers = new Set<() => void>();
   /** Latest record per key on the control topic, oldest first. */
   readonly controlRecords = new Map<string, ClusterRecord>();
+  controlRecordsWritten = 0;
 
   constructor(region: string, shape: { readonly regions: readonly string[]; readonly shards: number }) {
     this.region = region;
@@ -114,6 +115,7 @@ export class MemoryCluster {
   }
 
   writeControlRecord(key: string, record: ClusterRecord): void {
+    this.controlRecordsWritten += 1;
     this.controlRecords.delete(key);
     this.controlRecords.set(key, record);
   }

@@ -86,13 +86,13 @@ export class MemoryTransport implements Transport {
   }
 
   writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
-    return this.#inOwnCluster((cluster) =>
+    return this.#inCluster(this.#region, (cluster) =>
       cluster.writeControlRecord(key, { key, value: value.slice(), proof: signature.slice() }),
     );
   }
 
-  lastOwnRecords(): Promise<readonly IncomingRecord[]> {
-    return this.#inOwnCluster((cluster) =>
+  lastOwnRecords(region: string): Promise<readonly IncomingRecord[]> {
+    return this.#inCluster(region, (cluster) =>
       cluster.partitionsOf(this.#region).flatMap(({ origin, shard, start, records }) => {
         const last = records.at(-1);
         const offset = String(start + records.length - 1);
@@ -102,17 +102,17 @@ export class MemoryTransport implements Transport {
   }
 
   lastControlRecord(): Promise<IncomingRecord | undefined> {
-    return this.#inOwnCluster(({ controlRecords }) => {
+    return this.#inCluster(this.#region, ({ controlRecords, controlRecordsWritten }) => {
       const last = [...controlRecords.values()].at(-1);
-      const offset = String(controlRecords.size - 1);
+      const offset = String(controlRecordsWritten - 1);
       return last && { origin: this.#region, shard: 0, value: last.value, proof: last.proof, offset };
     });
   }
 
-  #inOwnCluster<T>(action: (cluster: MemoryCluster) => T): Promise<T> {
+  #inCluster<T>(region: string, action: (cluster: MemoryCluster) => T): Promise<T> {
     const { clock, links } = this.#clusters;
-    const cluster = this.#clusters.cluster(this.#region);
-    const request = links.delivery(this.#region, this.#region);
+    const cluster = this.#clusters.cluster(region);
+    const request = links.delivery(this.#region, region);
     return new Promise((resolve, reject) => {
       const arrives = request.kind === 'arrives';
       clock.after(arrives ? request.afterMillis : this.#clusters.requestTimeoutMillis, () => {

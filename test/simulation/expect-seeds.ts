@@ -44,6 +44,7 @@ const rareSituations = [
   'crash after a commit',
   'commit with unknown outcome',
   'clock_out_of_bounds',
+  'event of another system',
   'restore of several databases',
   'event discarded',
   'restore unnoticed',

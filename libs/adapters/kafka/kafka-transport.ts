@@ -128,32 +128,34 @@ export class KafkaTransport implements Transport {
     };
   }
 
-  lastOwnRecords(): Promise<readonly IncomingRecord[]> {
-    return this.#lastRecordsOf(this.#ownTopic);
+  lastOwnRecords(cluster = this.#settings.region): Promise<readonly IncomingRecord[]> {
+    return this.#lastRecordsOf(cluster, this.#ownTopic);
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
-    return (await this.#lastRecordsOf(controlTopicOf(this.#settings.system))).find(
-      ({ shard }) => shard === 0,
-    );
+    const { system, region } = this.#settings;
+    return (await this.#lastRecordsOf(region, controlTopicOf(system))).find(({ shard }) => shard === 0);
   }
 
-  async #lastRecordsOf(topic: string): Promise<readonly IncomingRecord[]> {
-    const { region } = this.#settings;
+  async #lastRecordsOf(region: string, topic: string): Promise<readonly IncomingRecord[]> {
     try {
       const ranges = await withTimeout(
         limits.requestMillisMax,
         `finding the end of ${topic}`,
         this.#prepare(region).then(() => this.#driver.offsetRanges(this.#clusterOf(region), [topic])),
       );
-      return await this.#readLastRecords(topic, ranges);
+      return await this.#readLastRecords(region, topic, ranges);
     } catch (cause) {
       this.#prepared.delete(region);
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
     }
   }
 
-  async #readLastRecords(topic: string, ranges: readonly OffsetRange[]): Promise<readonly IncomingRecord[]> {
+  async #readLastRecords(
+    region: string,
+    topic: string,
+    ranges: readonly OffsetRange[],
+  ): Promise<readonly IncomingRecord[]> {
     const origin = this.#settings.region;
     const count = ranges.filter(({ earliest, end }) => end > earliest).length;
     if (count === 0) return [];
@@ -162,7 +164,7 @@ export class KafkaTransport implements Transport {
     );
     const found = new Map<number, IncomingRecord>();
     const all = Promise.withResolvers<void>();
-    const reading = this.#driver.read(this.#clusterOf(origin), {
+    const reading = this.#driver.read(this.#clusterOf(region), {
       topics: [topic],
       nextOffset: (_topic, partition) => next.get(partition) ?? 0n,
       onRecords: async (_topic, partition, [first]) => {

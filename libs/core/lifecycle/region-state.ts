@@ -277,7 +277,7 @@ export function whyNotServing(
   if (state.name === 'serving') return undefined;
   const members = { ...standingOf(state, progress) };
   if (state.name === 'stopped') {
-    const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
+    const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If this is a further system, such as staging or the test of a backup, start it anew with its own ATOLL_SYSTEM. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
     return new OperatingError('database_replaced', detail, { members });
   }
   const detail = state.name === 'checking' ? describeCheck(region, state) : describeJoin(progress);

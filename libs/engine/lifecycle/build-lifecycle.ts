@@ -22,7 +22,7 @@ export function buildLifecycle(
   context: RegionContext,
   {
     owned: { owners, workQueue },
-    replication: { consumer, peerTracker, receiver },
+    replication: { acceptedActors, consumer, peerTracker, receiver },
     antiEntropy: { antiEntropy, dependencies },
     escrow: { expiry },
     consensus: { leaders, memberships },
@@ -46,6 +46,7 @@ export function buildLifecycle(
     workQueue,
     owners,
     antiEntropy,
+    acceptedActors,
     actorChanges,
     kafkaBacklog,
     requests,

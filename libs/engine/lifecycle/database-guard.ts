@@ -1,7 +1,5 @@
 import { formatDot, regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
-import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import {
   epochsToSkip,
   laterStateKnown,
@@ -18,16 +16,16 @@ import { PeerUnavailable } from '../ports/peers.js';
 import type { Hashing, Random, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
 import type { Telemetry } from '../ports/telemetry.js';
-import { TransportUnavailable, type Transport } from '../ports/transport.js';
+import type { Transport } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isSignedRenewals, isSignedSuccession, namedActors } from '../protocol/succession.js';
-import { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
 import type { Forks } from './forks.js';
 import type { LostCommits } from './lost-commits.js';
+import { readOwnRecord, unlessKafkaIsDown } from './own-topics.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 
 export interface DatabaseGuardParts {
@@ -297,18 +295,13 @@ export class DatabaseGuard {
 
   /** Compares the database with the last events that this region wrote to its Kafka. @throws TransportUnavailable */
   private async compareTopic(): Promise<true> {
-    const { identity, hashing, transport, log } = this.parts;
-    const { system, region, actor } = identity;
-    const proofs = new OriginProofs({ ...this.parts, system, region });
-    const records = await transport.lastOwnRecords();
+    const { identity, transport, log } = this.parts;
+    const { actor } = identity;
+    const records = await transport.lastOwnRecords(identity.region);
     const cursors = await log.cursors();
-    for (const { value, proof } of records) {
-      const bytes = unpackEvents(value)?.at(-1);
+    for (const record of records) {
+      const event = readOwnRecord(record, this.parts);
       // Records that were signed with other keys belong to another deployment.
-      if (!bytes || !proof || !proofs.isProven(region, hashing.sha256Hex(bytes), proof)) continue;
-      if (!proofs.isOfThisSystem(proof)) continue;
-      const text = hashing.fromUtf8(bytes);
-      const event = text === undefined ? undefined : decodeStoredEvent(text);
       if (!event) continue;
       const { dot, shard } = event;
       const stored = cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0;
@@ -399,15 +392,6 @@ export class DatabaseGuard {
 /** Only a database that has passed its first check renews leases. */
 function hasServed({ isConfirmed, renewals }: DatabaseState): boolean {
   return isConfirmed || renewals > 0;
-}
-
-async function unlessKafkaIsDown<T>(read: () => Promise<T>): Promise<T | undefined> {
-  try {
-    return await read();
-  } catch (error) {
-    if (error instanceof TransportUnavailable) return undefined;
-    throw error;
-  }
 }
 
 async function unlessSilent<T>(ask: () => Promise<T>): Promise<T | undefined> {

@@ -51,6 +51,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
         return { kind: 'database', streams: [], removed: [], ...answer } as never;
       },
     },
+    transport: { lastOwnRecords: async () => [], lastControlRecord: async () => undefined },
     lostCommits: { isSameEvent: async () => true, hashIn: async () => 'h' },
     random: { fraction: () => 0 },
     lifecycle: {

@@ -15,6 +15,7 @@ import { streamKey } from '../runtime/stream-key.js';
 import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
 import type { DatabaseGuard } from './database-guard.js';
 import type { LostCommits } from './lost-commits.js';
+import { findWriter, type OwnTopicsParts } from './own-topics.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 
 export interface JoinCommandParts {
@@ -23,6 +24,7 @@ export interface JoinCommandParts {
   readonly log: Pick<EventLog, 'cursors'>;
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
+  readonly transport: OwnTopicsParts['transport'];
   readonly lostCommits: Pick<LostCommits, 'isSameEvent' | 'hashIn'>;
   readonly auth: RecordAuth;
   readonly hashing: Hashing;
@@ -269,7 +271,11 @@ export class JoinCommand {
   /** @throws OperatingError precondition_failed if a database of this region is in use */
   private async requireUnused(before: DatabaseResponses, ownRenewals: number): Promise<void> {
     const { clock, database, identity } = this.parts;
-    await sleep(clock, watchedMillis);
+    const [writer] = await Promise.all([findWriter(this.parts, watchedMillis), sleep(clock, watchedMillis)]);
+    if (writer) {
+      const detail = `the Kafka cluster of ${writer.cluster} gets new records of ${writer.actor}: the earlier database of ${identity.region} is in use. If it belongs to this system, switch its server off first. If it belongs to another one, start this system anew with its own ATOLL_SYSTEM`;
+      throw new OperatingError('precondition_failed', detail);
+    }
     for (const [region, { renewals, renewalsAgeMillis = 0 }] of await this.askAll()) {
       // The earlier response may be that of another process, which had missed the last heartbeats.
       if (renewalsAgeMillis >= watchedMillis) continue;

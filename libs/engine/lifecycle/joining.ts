@@ -23,6 +23,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { signSuccession } from '../protocol/succession.js';
+import type { AcceptedActors } from '../replication/accepted-actors.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -35,6 +36,7 @@ export interface JoiningParts {
   readonly workQueue: WorkQueue;
   readonly owners: ShardOwners;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
+  readonly acceptedActors: Pick<AcceptedActors, 'reported'>;
   readonly actorChanges: ActorChanges;
   readonly kafkaBacklog: KafkaBacklog;
   readonly requests: PeerRequests;
@@ -215,6 +217,7 @@ export class Joining {
       if (regionOf(response.actor) === from) reports.set(from, { ...response, successions });
       return false;
     });
+    this.parts.acceptedActors.reported(state, reports);
     await actorChanges.save(state, (stored) => learnFromReports(stored, claim.actor, reports));
     round.respondedMillis = clock.monotonicMillis();
     const hasWaited = round.respondedMillis - this.startedMillis >= silenceMillisMax;

@@ -70,13 +70,13 @@ export interface Transport {
   writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void>;
 
   /**
-   * The last record of each partition of this region's own topic in the local cluster. Empty if Kafka has deleted them.
+   * The last record of each partition of this region's own topic in the cluster of a region. Empty if Kafka has deleted them.
    *
    * @throws TransportUnavailable
    */
-  lastOwnRecords(): Promise<readonly IncomingRecord[]>;
+  lastOwnRecords(cluster: string): Promise<readonly IncomingRecord[]>;
 
-  /** The last record of the control topic in the local cluster. @throws TransportUnavailable */
+  /** The last record of this region's control topic in the local cluster. @throws TransportUnavailable */
   lastControlRecord(): Promise<IncomingRecord | undefined>;
 
   /** True if the local cluster responds at the moment. */

@@ -3,6 +3,7 @@ import type { OwnedShards } from '../executor/build-executor.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
+import { AcceptedActors } from './accepted-actors.js';
 import { AckTracker } from './acks.js';
 import { Consumer } from './consumer.js';
 import { ConsumerOffsets } from './consumer-offsets.js';
@@ -28,21 +29,24 @@ export function buildReplication(
   const proofs = new OriginProofs({ system: identity.system, region: identity.region, auth, hashing });
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
-  const receiver = new Receiver(context, { proofs, workQueue, missing, policies });
+  const acceptedActors = new AcceptedActors(context, { workQueue });
+  const receiver = new Receiver(context, { proofs, acceptedActors, workQueue, missing, policies });
   const consumerOffsets = new ConsumerOffsets(context);
   const consumer = new Consumer(context, { receiver, consumerOffsets, owners });
   const consuming: Runnable = {
     start: () => consumer.start(),
-    stop() {
+    async stop() {
       // First, because the consumer may wait for room in the queue.
       workQueue.stopReceiving();
-      return consumer.stop();
+      await consumer.stop();
+      await acceptedActors.stop();
     },
   };
   return {
     peerTracker,
     proofs,
     missing,
+    acceptedActors,
     receiver,
     consumerOffsets,
     consumer,

@@ -11,6 +11,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { IncomingRecord } from '../ports/transport.js';
+import type { AcceptedActors } from './accepted-actors.js';
 import type { OriginProofs } from './origin-proofs.js';
 import { ReorderBuffer } from './reorder-buffer.js';
 import type { MissingRanges } from './missing-ranges.js';
@@ -19,6 +20,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface ReceiverParts {
   readonly proofs: Pick<OriginProofs, 'isProven' | 'isOfThisSystem'>;
+  readonly acceptedActors: Pick<AcceptedActors, 'admit'>;
   readonly workQueue: WorkQueue;
   readonly missing: MissingRanges;
   readonly policies: ComparedPolicies;
@@ -85,7 +87,7 @@ export class Receiver {
       }
       // Only a database that has not joined may lack what this region had published.
       if (record.origin === identity.region && serves(state.joinState)) continue;
-      const events = this.authenticate(record);
+      const events = this.authenticate(record, state);
       if (this.isPaused(record.shard, events[0]?.event.dot.actor)) continue;
       if (events.length > 0) this.deliveredAt.set(record.origin, clock.monotonicMillis());
       for (const event of events) {
@@ -217,8 +219,8 @@ export class Receiver {
       if (this.heads.has(shard) && regionOf(actor) === region) this.queueBuffered(shard, actor);
   }
 
-  /** The events of a record that its origin has signed. */
-  private authenticate(record: IncomingRecord): readonly StoredEvent[] {
+  /** The events of a record that its origin has signed, with a database of this system. */
+  private authenticate(record: IncomingRecord, state: ShardState): readonly StoredEvent[] {
     const { allRegions, identity, limits } = this.context;
     if (!allRegions.includes(record.origin)) return this.refuse('not_a_member');
     if (record.value.length > limits.eventBytesMax) return this.refuse('too_large');
@@ -228,6 +230,7 @@ export class Receiver {
     const refuse = (): unknown => this.refuse('malformed');
     return this.decodeProven(packed, record.proof, record.origin, refuse).filter((stored) => {
       if (stored.event.dot.actor === identity.actor) return false;
+      if (!this.parts.acceptedActors.admit(state, stored.event.dot.actor)) return false;
       const belongsHere = this.belongsHere(stored, record.shard);
       if (!belongsHere) refuse();
       return belongsHere;

@@ -95,6 +95,32 @@ export class LyingRegion {
   }
 }
 
+/** The database of a region in another system with the same name and keys. */
+export const twinOf = (region: string): string => `${region}~twin`;
+
+/** Publishes the first event of such a database: it deletes an entity that the region has just written. */
+export function writeAsTwin(world: ObservedWorld, random: SeededRandom): void {
+  const region = random.pick(world.regions);
+  const cluster = world.clusters.cluster(random.pick(world.regions));
+  const { shard, records } = random.pick(cluster.partitionsOf(region));
+  const last = unpackEvents(records.at(-1)?.value ?? new Uint8Array())?.at(-1);
+  const event = last && decodeEvent(Buffer.from(last).toString());
+  if (!event) return;
+  const actor = twinOf(region);
+  const first = {
+    ...event,
+    dot: { actor, seq: 1 },
+    prev: '',
+    context: new Map(),
+    time: { ...event.time, actor },
+  };
+  const value = deletion(Buffer.from(encodeEvent(first)));
+  const proofs = new OriginProofs({ region, auth: testAuth(region), hashing: testHashing });
+  const [proof] = proofs.create([testHashing.sha256Hex(value)]);
+  world.tally('event of another system');
+  cluster.inject(region, shard, { key: String(shard), value, proof });
+}
+
 /** The same event, as the deletion of its entity. */
 function deletion(bytes: Uint8Array): Uint8Array {
   const event = decodeEvent(Buffer.from(bytes).toString());

@@ -44,8 +44,8 @@ class SimTransport implements Transport {
     return this.life.whenActive(this.inner.writeControlRecord(...message));
   }
 
-  lastOwnRecords(): Promise<readonly IncomingRecord[]> {
-    return this.life.whenActive(this.inner.lastOwnRecords());
+  lastOwnRecords(cluster: string): Promise<readonly IncomingRecord[]> {
+    return this.life.whenActive(this.inner.lastOwnRecords(cluster));
   }
 
   lastControlRecord(): Promise<IncomingRecord | undefined> {

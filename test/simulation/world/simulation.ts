@@ -20,7 +20,7 @@ import { causeDisasters } from './disasters.js';
 import { accounts, visitsField } from './entity-types.js';
 import { causeFaults } from './faults.js';
 import { FeedFollower } from './feed-follower.js';
-import { LyingRegion } from './lying-region.js';
+import { LyingRegion, twinOf, writeAsTwin } from './lying-region.js';
 import { Operator } from './operator.js';
 import { SimWorld } from './sim-world.js';
 import { drawSwarm, type Swarm } from './swarm.js';
@@ -125,6 +125,7 @@ async function causeTrouble({ world, swarm, operator, history, random }: Run): P
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
     causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
     swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
+    swarm.has('twin') && runTwin(world, random.branch('twin'), untilMillis),
   ]);
 }
 
@@ -135,6 +136,11 @@ async function lie(world: SimWorld, random: SeededRandom, untilMillis: number): 
   for (; world.now < untilMillis; await world.pause(forgedRecordMillis))
     liar.writeRecord(random.between(0, world.shards - 1));
   world.liar = undefined;
+}
+
+/** Lets another system with the same name and keys write until a time. */
+async function runTwin(world: SimWorld, random: SeededRandom, untilMillis: number): Promise<void> {
+  for (; world.now < untilMillis; await world.pause(forgedRecordMillis)) writeAsTwin(world, random);
 }
 
 /** Waits until `whyNot` finds nothing. @throws BrokenInvariant with its last result */
@@ -207,6 +213,9 @@ async function checkEnd(run: Run): Promise<void> {
   // States are computed again in the background after a revision.
   await eventually(world, () => whyOutdated(databases));
   checkConverged(databases);
+  const hasTwin = (region: string): boolean =>
+    databases[0]!.shards.some(({ cursors }) => cursors.has(twinOf(region)));
+  check(!world.regions.some(hasTwin), 'the regions store events of another system');
   check(!world.telemetry.counts.has('unexpected_errors_total'), 'a region has met an unexpected error');
   const checks = new HistoryChecks(history, databases[0]!, observer);
   checks.checkCommands();

@@ -28,6 +28,8 @@ const featureShares = {
   // Two releases give one field different policies.
   disputes: 0.35,
   liar: 0.25,
+  // Another system with the same name and keys writes into the topics.
+  twin: 0.3,
 } as const;
 
 /** Few of these share a run: with two regions down, most steps of an operator are refused. */
@@ -72,7 +74,11 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const others = Object.entries(featureShares).flatMap(([name, share]) =>
     random.branch(name).chance(share) ? name : [],
   );
-  const drawn = features.filter((feature) => others.includes(feature) || disasters.includes(feature));
+  // After a restore of all databases, no region knows which actors were accepted (PROTOCOL §15).
+  const isRestored = disasters.includes('restores') || disasters.includes('forks');
+  const drawn = features
+    .filter((feature) => others.includes(feature) || disasters.includes(feature))
+    .filter((feature) => feature !== 'twin' || !isRestored);
   const has = (feature: Feature): boolean => drawn.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
   const types = [
@@ -96,7 +102,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     regionsWithTwoProcesses: regions.filter(() => random.chance(0.25)),
     // Far more than real clocks. It makes the check of staleness less exact.
     driftPart: has('leases') && random.chance(0.5) ? 0.25 : 0,
-    isFirstStart: random.chance(0.2),
+    isFirstStart: random.chance(0.2) || has('twin'),
     features: drawn,
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],

@@ -1,0 +1,90 @@
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import { mayBeAccepted } from '@atoll/core/lifecycle/accepted-actors.js';
+import type { ShardReports } from '@atoll/core/lifecycle/shard-report.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import type { DeploymentProblem } from '../ports/deployment-problems.js';
+import { Interval } from '../runtime/interval.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { ShardState } from '../shard/shard-state.js';
+
+/** The refused events in the topic of one region. */
+interface Refusals {
+  /** Of the last one. */
+  readonly actor: Actor;
+  readonly shard: number;
+  readonly lastMillis: number;
+  readonly firstMillis: number;
+}
+
+/** Regions that first started without each other have not accepted each other. They fetch the first events within this time. */
+const graceMillis = 3_000;
+/** How long the problem is shown after the last refused event. */
+const shownMillis = 10 * 60_000;
+const reviewMillis = 1_000;
+
+/**
+ * Refuses events from Kafka whose actor no region of this system has accepted, and reports them (PROTOCOL §15). Refusing loses
+ * nothing that a region stores: that is fetched.
+ */
+export class AcceptedActors {
+  private readonly reports = new WeakMap<ShardState, ShardReports>();
+  /** By region. */
+  private readonly refusals = new Map<string, Refusals>();
+  /** Runs from the first refusal on. */
+  private reviews: Interval | undefined;
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: { readonly workQueue: Pick<WorkQueue, 'stateOf'> },
+  ) {}
+
+  /** Other regions have responded to a shard that joins. The earlier responses of silent ones still count. */
+  reported(state: ShardState, reports: ShardReports): void {
+    this.reports.set(state, new Map([...(this.reports.get(state) ?? []), ...reports]));
+  }
+
+  /** Whether the shard takes an event of the actor from Kafka. */
+  admit(state: ShardState, actor: Actor): boolean {
+    if (this.isAccepted(state, actor)) return true;
+    const { clock, telemetry } = this.context;
+    const lastMillis = clock.monotonicMillis();
+    const { firstMillis = lastMillis } = this.refusals.get(regionOf(actor)) ?? {};
+    this.refusals.set(regionOf(actor), { actor, shard: state.shard, firstMillis, lastMillis });
+    telemetry.count('records_refused_total', { reason: 'unaccepted_actor' });
+    if (!this.reviews) {
+      this.reviews = new Interval(clock, reviewMillis, () => this.review());
+      this.reviews.start();
+    }
+    return false;
+  }
+
+  async stop(): Promise<void> {
+    await this.reviews?.stop();
+  }
+
+  private isAccepted(state: ShardState, actor: Actor): boolean {
+    if (state.cursors.has(actor)) return true;
+    const reports = [...(this.reports.get(state)?.values() ?? [])];
+    return mayBeAccepted(state, this.context.identity.actor, reports, actor);
+  }
+
+  private review(): void {
+    const { clock, identity, telemetry } = this.context;
+    const nowMillis = clock.monotonicMillis();
+    const problems: DeploymentProblem[] = [];
+    for (const [region, { actor, shard, firstMillis, lastMillis }] of this.refusals) {
+      const state = this.parts.workQueue.stateOf(shard);
+      if (nowMillis - lastMillis > shownMillis || (state && this.isAccepted(state, actor)))
+        this.refusals.delete(region);
+      else if (nowMillis - firstMillis >= graceMillis)
+        problems.push({
+          subject: `Kafka of ${identity.region}`,
+          severity: 'warning',
+          problem: `The topic of region ${region} has events of ${actor}, which no region of system '${identity.system}' has accepted. They are refused`,
+          remedy:
+            'Another system has the same name and keys, and writes to this cluster. Stop it, and give it its own ATOLL_SYSTEM and keys',
+        });
+    }
+    telemetry.report('accepted actors', problems);
+  }
+}
