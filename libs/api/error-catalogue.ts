@@ -442,7 +442,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'The database lacks events of this region: it is empty, was restored, or was promoted from a standby that lagged behind. The region would answer as if this data had never existed, and use the numbers of these events again, so it serves nothing. Nothing was written.',
     whatToDo:
-      'Use another region. Operators: connect the region to the database that has all of its events. If that is lost, run `atoll region join`. To give up the data of all regions and start anew, stop all regions, and give each a new database and new keys.',
+      'Use another region. Operators: connect the region to the database that has all of its events. If that is lost, run `atoll region join`. To give up the data of all regions and start anew, stop all regions, and give each a new database and a new `ATOLL_SYSTEM`.',
   },
   clock_out_of_bounds: {
     httpStatus: 503,

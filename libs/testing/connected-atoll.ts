@@ -50,11 +50,14 @@ const convergedMillisDefault = 30_000;
 const readyPollMillis = 100;
 
 /** Connects to running regions. `close` ends the connections. */
-export function connectRegions<D, Region extends string>({
-  regions: urls,
-  adminRegions,
-  token,
-}: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>, systemName?: string): {
+export function connectRegions<D, Region extends string>(
+  {
+    regions: urls,
+    adminRegions,
+    token,
+  }: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>,
+  systemName?: string,
+): {
   readonly atoll: ConnectedAtoll<D, Region>;
   /** Of the admin addresses. */
   readonly regionClients: readonly RegionClient[];
@@ -112,7 +115,8 @@ export function connectRegions<D, Region extends string>({
       everywhere: (work) => Promise.all(regions.map((region) => work(sessions[region], region))),
     },
     regionClients,
-    checkAddresses: () => Promise.all([...regionClients, ...servingClients].map((client) => client.isReady())),
+    checkAddresses: () =>
+      Promise.all([...regionClients, ...servingClients].map((client) => client.isReady())),
     close: () => {
       for (const client of [...clients, ...regionClients]) client.close();
     },

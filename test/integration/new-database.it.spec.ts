@@ -7,7 +7,7 @@ import type { StackDescriptor } from '@atoll/devstack/stack.js';
 import { topicOf } from '@atoll/engine/ports/transport.js';
 import { readText } from '../conventions/repository.js';
 import { compiledModule } from '../paths.js';
-import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { openFaultHarness, type FaultHarness, type FaultHarnessOptions } from './faults/fault-harness.js';
 import { clusterOf } from './faults/topic-tools.js';
 import { execute, OwnDatabase } from './own-database.js';
 import { startSideStack, systems } from './side-stack.js';
@@ -23,8 +23,9 @@ async function startRegions(
   stack: StackDescriptor,
   regions: readonly string[],
   declaration = 'api/declaration.js',
+  more: Partial<FaultHarnessOptions> = {},
 ) {
-  const suite = await openFaultHarness(stack, { regions, declaration: compiledModule(declaration) });
+  const suite = await openFaultHarness(stack, { regions, declaration: compiledModule(declaration), ...more });
   context.onTestFinished(() => suite.close());
   const at = (region: string) => suite.client(region);
   const addView = (region: string) =>
@@ -113,6 +114,62 @@ it.concurrent(
     expect(await views(ca)).toBe(1);
     await addView(ca);
     await until(async () => (await views(uk)) === 2);
+  },
+  millisMax,
+);
+
+it.concurrent(
+  'a second system with the same keys and Kafka changes nothing in the first, and serves its backup under another name',
+  async (context) => {
+    const regions = ['de', 'fr'];
+    const start = async (more: Partial<FaultHarnessOptions>) =>
+      startRegions(context, await startSideStack(context, regions), regions, undefined, more);
+    const first = await start({ environment: { ATOLL_SYSTEM: 'production' } });
+    const second = await start({ keys: first.suite.keys, later: regions, members: ['de'] });
+    const withSameName = (cluster: string) => {
+      const brokers = first.suite.stack.region(cluster).kafkaBrokersFrom(cluster).join();
+      return { environment: { ATOLL_SYSTEM: 'production', ATOLL_KAFKA: `de=${brokers}` } };
+    };
+
+    // The first de has written nothing to this cluster yet, so the second one starts.
+    await second.suite.restart('de', withSameName('fr'));
+    await second.suite.ready('de');
+    const isReported = async (): Promise<boolean> => {
+      await second.addView('de');
+      const { problems } = await readTopology(first.at('fr'));
+      return problems.some(({ problem }) =>
+        problem.includes("no region of system 'production' has accepted"),
+      );
+    };
+    await until(isReported, { ...patient, pollMillis: 500 });
+    for (const region of regions) await first.addView(region);
+    await awaitConvergence(first.suite.clients, patient.millisMax);
+    expect([await first.views('de'), await first.views('fr')]).toEqual([2, 2]);
+
+    await second.suite.replaceDatabase('de');
+    await second.suite.restart('de', withSameName('de'));
+    await second.hasStopped('de');
+    expect(await second.atoll('region', 'join', 'de', '--apply')).toEqual({
+      code: 4,
+      out: expect.stringMatching(/gets new records of de~.*its own ATOLL_SYSTEM/),
+    });
+
+    // The runbook backup-and-restore.
+    await second.suite.replaceDatabase('de', first.suite.databaseUrl('de'));
+    const environment = { ATOLL_SYSTEM: 'backup-test', ATOLL_COPY_OF: 'production/de' };
+    await second.suite.restart('de', { environment });
+    await second.suite.ready('de');
+    await second.addView('de');
+    expect(await second.views('de')).toBe(3);
+
+    // A further region verifies the events of production, which it fetches from the copy.
+    await Promise.all(regions.map((one) => second.suite.restart(one, { environment, members: regions })));
+    await second.hasStopped('fr');
+    await joinRegion(second.at('fr'), { dryRun: false });
+    await second.suite.ready('fr');
+    expect(await second.views('fr')).toBe(3);
+    await awaitConvergence(first.suite.clients, patient.millisMax);
+    expect([await first.views('de'), await first.views('fr')]).toEqual([2, 2]);
   },
   millisMax,
 );

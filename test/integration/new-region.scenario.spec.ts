@@ -122,7 +122,7 @@ it.concurrent(
     const system = await startUnderLoad(context, { regions, members, later: [added] });
     const { harness, load } = system;
     const begun = new Date().toISOString();
-    await harness.replaceDatabase(added, copyOf);
+    await harness.replaceDatabase(added, harness.databaseUrl(copyOf));
     await nameLastRegion(system);
     // A region refuses a copy whose leases have not expired.
     const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';

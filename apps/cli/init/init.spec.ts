@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { readSettings } from '@atoll/region/config/read-settings.js';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { readEndpoints } from '../commands/endpoints.js';
+import { readOperatorSettings } from './operator-settings.js';
 import { buildProgram } from '../program.js';
 import { DeploymentFolder } from './deployment-folder.js';
 
@@ -204,15 +205,16 @@ describe('operator.yaml', () => {
 
   it('gives commands the regions and the token, also beside variables for another system', async () => {
     const token = textOf('secrets/admin-token');
+    const system = { name: readOperatorSettings(settings).system };
     const regions = [
-      { region: 'us', url: 'https://us.test:7410', token },
+      { region: 'us', system, url: 'https://us.test:7410', token },
       { region: 'eu', url: 'https://10.0.0.1:7410', token },
     ];
     vi.stubEnv('ATOLL_OPERATOR_SETTINGS', settings);
     expect(await read({})).toMatchObject(regions);
     vi.stubEnv('ATOLL_ENDPOINTS', 'us=https://other.test');
     expect(await read({ settings })).toMatchObject(regions);
-    expect(await read({})).toEqual([{ region: 'us', url: 'https://other.test' }]);
+    expect(await read({})).toEqual([{ region: 'us', system: {}, url: 'https://other.test' }]);
     expect(await read({ settings, endpoint: ['eu=https://localhost:1'] })).toMatchObject([
       { region: 'eu', token },
     ]);

@@ -80,7 +80,10 @@ export class GrpcServer implements OnModuleDestroy {
     const peers = this.peerOptions();
     const withoutToken = publicRules();
     const rules = new Map<string, ServiceRules>([
-      [clientService, clientRules({ system, region, tokens, failures, admission, inProgress: this.clientCalls })],
+      [
+        clientService,
+        clientRules({ system, region, tokens, failures, admission, inProgress: this.clientCalls }),
+      ],
       [peerServiceName, peerRules(peers)],
       ...[healthServiceName, ...reflectionServices].map((service) => [service, withoutToken] as const),
     ]);

@@ -48,7 +48,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['from'],
   },
   records_refused_total: {
-    help: 'Kafka records and fetched events that were rejected before they were stored: malformed, forged, not from a member, or of a stream with too many unapplied events',
+    help: 'Kafka records and fetched events that were rejected before they were stored: malformed, forged, not from a member or an accepted actor, or of a stream with too many unapplied events',
     labels: ['reason'],
   },
   reorder_buffered_total: {

@@ -101,7 +101,10 @@ async function runLocked<D, Region extends string>(
   await faults.endAll();
   const signals = endAtSignals(faults, (line) => run.say(`${name}: ${line}`));
   const { regions, adminRegions = regions, token } = plan;
-  const { atoll, checkAddresses, close } = connectRegions<D, Region>({ regions, adminRegions, token }, plan.system);
+  const { atoll, checkAddresses, close } = connectRegions<D, Region>(
+    { regions, adminRegions, token },
+    plan.system,
+  );
   try {
     await checkAddresses();
     const report = await rehearse({ name, plan: { ...plan, steps: stepsOf(plan, faults) } }, atoll, run.say);

@@ -6,6 +6,7 @@ import {
   readLinks,
   readQuarantine,
   readTopology,
+  type ExpectedSystem,
   type RegionClient,
 } from '@atoll/client/admin';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
@@ -46,6 +47,8 @@ export interface FaultHarnessOptions extends RegionSettings {
   readonly latency?: Latency;
   /** Number of service processes by region. Default: 1. */
   readonly processes?: Readonly<Record<string, number>>;
+  /** Default: new ones. */
+  readonly keys?: RegionKeys;
 }
 
 /**
@@ -77,7 +80,7 @@ export interface FaultHarness extends StackFaults {
   restart(region: string, settings?: RegionSettings): Promise<void>;
   /** Waits until the processes of a region are ready. */
   ready(region: string): Promise<void>;
-  /** Stops a region, and gives it a new database: an empty one, or a copy of that of another region. */
+  /** Stops a region, and gives it a new database: an empty one, or a copy of the one at a URL. */
   replaceDatabase(region: string, copyOf?: string): Promise<void>;
   /** Stops a region for good, and restarts the others with settings that do not name it. Resolves when they are ready. */
   takeOut(region: string): Promise<void>;
@@ -108,6 +111,8 @@ interface Service {
   readonly region: string;
   readonly name: string;
   readonly ports: RegionProcessSettings['ports'];
+  /** Of the client. */
+  readonly system: ExpectedSystem;
   readonly client: RegionClient;
   readonly logFile: string;
   latest?: RegionProcess;
@@ -130,7 +135,7 @@ export async function openFaultHarness(
   const { regions, later = [], latency = 'none' } = options;
   const stack = attachStack(descriptor);
   const planned = regions.map(async (region) => [region, await planRegion(stack, region, options)] as const);
-  const harness = createHarness(stack, new Map(await Promise.all(planned)));
+  const harness = createHarness(stack, new Map(await Promise.all(planned)), options.keys);
   try {
     await harness.setLatency(latency);
     // The benchmarks lead the links to other ports.
@@ -148,21 +153,26 @@ async function planRegion(stack: DevStack, region: string, options: FaultHarness
     const ports = processPorts(stack, region, index);
     if (ports === undefined) throw new Error(`no ports for process ${index} of ${region}`);
     const name = `${region}-${index + 1}`;
+    const system = {};
     const client = createRegionClient({
       region,
+      system,
       url: `http://127.0.0.1:${ports.http}`,
       timeoutMillis: 4_000,
     });
     const logFile = join(stack.descriptor.logDirectory, `${name}-${randomBytes(3).toString('hex')}.log`);
-    return { region, name, ports, client, logFile };
+    return { region, name, ports, system, client, logFile };
   });
   return { database: await OwnDatabase.create(stack.descriptor, region), settings: options, services };
 }
 
-function createHarness(stack: DevStack, byName: ReadonlyMap<string, Region>): FaultHarness {
+function createHarness(
+  stack: DevStack,
+  byName: ReadonlyMap<string, Region>,
+  keys = createRegionKeys([...byName.keys()]),
+): FaultHarness {
   const regions = [...byName.keys()];
   const services = [...byName.values()].flatMap((region) => region.services);
-  const keys = createRegionKeys(regions);
   const crashes: string[] = [];
   let delays = loadDelayMatrix('none');
 
@@ -196,6 +206,8 @@ function createHarness(stack: DevStack, byName: ReadonlyMap<string, Region>): Fa
   async function launch(service: Service): Promise<void> {
     if (service.latest?.isRunning()) return service.latest.signal('SIGCONT');
     const { name, logFile } = service;
+    // New settings can name another system.
+    service.system.name = undefined;
     const started = await startRegionProcess({
       ...settingsOf(service),
       name,
@@ -261,7 +273,7 @@ function createHarness(stack: DevStack, byName: ReadonlyMap<string, Region>): Fa
       await shutDown(name);
       await region.database.drop();
       region.database = await OwnDatabase.create(stack.descriptor, name);
-      if (copyOf !== undefined) await region.database.copyFrom(regionOf(copyOf).database.url);
+      if (copyOf !== undefined) await region.database.copyFrom(copyOf);
     },
     async takeOut(region) {
       await shutDown(region);
