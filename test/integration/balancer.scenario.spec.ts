@@ -8,6 +8,7 @@ import { until } from './until.js';
 
 const places = [0, 1, 2];
 const writesMin = 2_000;
+const writersCount = 8;
 /** Longer than the delay and the stop of a process. */
 const graceMillis = 30_000;
 
@@ -66,7 +67,7 @@ it('no plain write fails while three processes are replaced one after another, a
       else if (response.status !== 200) failures.push(`${response.status} ${JSON.stringify(response.body)}`);
     }
   };
-  const writers = [write(), write()];
+  const writers = Array.from({ length: writersCount }, write);
   const stop = async (place: number): Promise<void> => {
     const process = harness.service('eu', place);
     await process.stop(graceMillis);
@@ -77,6 +78,7 @@ it('no plain write fails while three processes are replaced one after another, a
       await stop(place);
       await harness.start('eu');
       await balancer.probe();
+      console.log(`replaced process ${place + 1} after ${sent} writes`);
     }
     await Promise.all([stop(1), stop(2)]);
     const sentBefore = sent;
@@ -87,4 +89,4 @@ it('no plain write fails while three processes are replaced one after another, a
   }
   console.log(`${failures.length} of ${sent} writes have failed`);
   expect(failures.slice(0, 10)).toEqual([]);
-});
+}, 300_000);
