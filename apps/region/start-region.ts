@@ -1,6 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import type { Log } from '@atoll/adapters/metrics/json-log.js';
+import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import { AppModule } from './app.module.js';
 import { formatEndpoint } from './config/read-settings.js';
@@ -36,12 +37,24 @@ export interface RunningRegion {
  *
  * @throws SettingsError, DatabaseRefused, PartitionMismatch, LogUnavailable
  */
-export async function startRegion(settings: Settings, log: Log, version: string): Promise<RunningRegion> {
+export async function startRegion(
+  settings: Settings,
+  log: Log,
+  version: string,
+  attemptsLeft = 3,
+): Promise<RunningRegion> {
   const replacement = Promise.withResolvers<void>();
   const root = AppModule.forRoot(settings, { log, version, restart: replacement.resolve });
   const usesTls = settings.certificates !== undefined;
   const app = await createApplication(root, { region: settings.region, usesTls, log });
-  await listen(app, settings);
+  try {
+    await listen(app, settings);
+  } catch (error) {
+    // The database has just responded. Processes that start together can be too busy to open a further connection in time.
+    if (!(error instanceof LogUnavailable) || attemptsLeft === 1) throw error;
+    log('warn', 'the database does not respond yet', { error });
+    return startRegion(settings, log, version, attemptsLeft - 1);
+  }
   return {
     http: await app.getUrl(),
     grpc: formatEndpoint(settings.grpc),
