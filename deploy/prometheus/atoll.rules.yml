@@ -93,7 +93,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.job }} cannot read its Kafka cluster. It continues to serve, and fetches events from other regions'
+          summary: '{{ $labels.job }} cannot read its Kafka cluster, and atoll status names the cause. It continues to serve, and fetches events from other regions'
           runbook: docs/runbooks/atoll-isolated.md
       - alert: AtollClockOutOfBounds
         expr: max by (job) (atoll_clock_out_of_bounds) > 0
@@ -153,5 +153,5 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'The Kafka cluster of {{ $labels.job }} has records that were not written by a member: {{ $labels.reason }}'
+          summary: '{{ $labels.job }} does not store some records of its Kafka cluster, or fetched events: {{ $labels.reason }}'
           runbook: docs/runbooks/atoll-records-refused.md

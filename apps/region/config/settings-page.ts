@@ -80,9 +80,8 @@ need a restart. If a file is invalid, the old secrets stay valid, and the log na
   cannot start. With temporary objects, a reader can keep views from changing. They keep their rights when a type changes. For the views of
   new types, run \`alter default privileges for role atoll in schema atoll_data grant select on tables to reader\`.
 - **The port of Postgres**: let only known hosts reach it. Logins that never send a password take connections too, whatever the limit of a role.
-- **Kafka**: set \`ATOLL_KAFKA_TLS\` and \`ATOLL_KAFKA_SASL\`, which can differ per cluster. Both drivers support both. The account must be
-  allowed to create, describe, read and write topics named \`atoll.*\`, and, for \`kafkajs\`, consumer groups with that prefix.
-  Atoll creates its topics with \`compression.type=producer\`. Keep that: compressed records are skipped, and their events arrive later, from the other regions.
+- **Kafka**: set \`ATOLL_KAFKA_TLS\` and \`ATOLL_KAFKA_SASL\`, which can differ per cluster. Both drivers support both. [Kafka](kafka.md) lists the rights
+  of the account, and the settings of the topics.
 - **HTTP and gRPC**: set \`ATOLL_TLS\`, see [below](#certificates).
 - **Several processes** of a region share its database and settings, and divide the shards among themselves. Each has its own
   \`ATOLL_HTTP\`, \`ATOLL_GRPC\` and \`ATOLL_ADVERTISE\`.

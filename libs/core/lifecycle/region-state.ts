@@ -289,7 +289,7 @@ function describeCheck(region: string, state: RegionState): string {
   const check = overdueCheck(state);
   if (!check) return `${checks} It asks the other regions and its Kafka cluster.`;
   if (check.isFirst && !check.isTopicRead)
-    return `${checks} The database is new, and its Kafka cluster does not respond. Start that cluster, or correct ATOLL_KAFKA.`;
+    return `${checks} The database is new, and its Kafka cluster cannot be read. atoll status and the log name the cause.`;
   const kafka =
     check.isTopicRead && check.heartbeat !== undefined
       ? 'has no recent heartbeat of this database'
