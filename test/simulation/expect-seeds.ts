@@ -1,5 +1,5 @@
 import { expect } from 'vitest';
-import { runSeeds } from './seeds.js';
+import { runSeeds, seedsFrom } from './seeds.js';
 import { faultKinds } from './world/faults.js';
 
 /** Each of these must occur in some run. Otherwise the simulation does not test it. */
@@ -18,6 +18,10 @@ const commonSituations = [
   'query without a deleted entity',
   'read of the past',
   'pages from several regions',
+  'change of a page refused',
+  'change of a page undecided',
+  'page reloaded',
+  'response to a page lost',
   'wait for a dependency',
   'commit of dependent shards',
   'type_moving',
@@ -46,6 +50,10 @@ const rareSituations = [
   'clock_out_of_bounds',
   'event of another system',
   'restore of several databases',
+  'delete of a page',
+  'key of a page expired',
+  'lock stolen',
+  'page goes back',
   'event discarded',
   'restore unnoticed',
   'fork ended',
@@ -62,7 +70,7 @@ const rareSituations = [
 
 /** Fails if a run has violated an invariant, or a required situation never occurred. */
 export async function expectSeedsToHold(first: number, count: number): Promise<void> {
-  const { failures, runsWith } = await runSeeds(first, count);
+  const { failures, runsWith } = await runSeeds(seedsFrom(first, count));
   expect(failures).toEqual([]);
   const required = [...commonSituations, ...(count >= seedsForAll ? rareSituations : [])];
   expect(required.filter((name) => !runsWith.has(name))).toEqual([]);

@@ -1,4 +1,4 @@
-import { simulate, type SimulationResult } from './world/simulation.js';
+import { simulate, swarmOf, type SimulationResult } from './world/simulation.js';
 import { features, type Feature } from './world/swarm.js';
 
 /** What several runs have covered. */
@@ -11,17 +11,24 @@ export interface SeedsReport {
   readonly rarestPair: { readonly features: readonly [Feature, Feature]; readonly runs: number };
 }
 
+/** So many seeds from `first` on; with a feature, only those whose runs have it. */
+export function seedsFrom(first: number, count: number, feature?: Feature): readonly number[] {
+  const seeds: number[] = [];
+  for (let seed = first; seeds.length < count; seed += 1)
+    if (feature === undefined || swarmOf(seed).has(feature)) seeds.push(seed);
+  return seeds;
+}
+
 /** Runs the seeds one after another. */
 export async function runSeeds(
-  first: number,
-  count: number,
+  seeds: readonly number[],
   onResult: (seed: number, result: SimulationResult) => void = () => undefined,
 ): Promise<SeedsReport> {
   const failures: string[] = [];
   const runsWith = new Map<string, number>();
   const drawn: (readonly Feature[])[] = [];
-  for (let seed = first; seed < first + count; seed += 1) {
-    const result = await (count > 1 ? withoutStacks(() => simulate(seed)) : simulate(seed));
+  for (const seed of seeds) {
+    const result = await (seeds.length > 1 ? withoutStacks(() => simulate(seed)) : simulate(seed));
     onResult(seed, result);
     if (result.failure)
       failures.push(`seed ${seed}: ${result.failure.message} (npm run sim -- --seed ${seed})`);

@@ -1,33 +1,36 @@
 import { parseArgs } from 'node:util';
-import { runSeeds } from './seeds.js';
+import { runSeeds, seedsFrom } from './seeds.js';
+import { features } from './world/swarm.js';
 
-const usage = 'usage: npm run sim -- [--seed N] [--seeds COUNT] [--quiet]\n';
+const usage = 'usage: npm run sim -- [--seed N] [--seeds COUNT] [--with FEATURE] [--quiet]\n';
 
 /** Undefined if the arguments are invalid. */
-function parseOptions():
-  { readonly first: number; readonly count: number; readonly quiet: boolean } | undefined {
+function parseOptions(): { readonly seeds: readonly number[]; readonly quiet: boolean } | undefined {
   try {
     const { values } = parseArgs({
       options: {
         seed: { type: 'string', default: '1' },
         seeds: { type: 'string', default: '1' },
+        with: { type: 'string' },
         quiet: { type: 'boolean', default: false },
       },
     });
     const [first, count] = [Number(values.seed), Number(values.seeds)];
     const isRange = Number.isSafeInteger(first) && Number.isSafeInteger(count) && count >= 1;
-    return isRange ? { first, count, quiet: values.quiet } : undefined;
+    const feature = features.find((name) => name === values.with);
+    if (!isRange || feature !== values.with) return undefined;
+    return { seeds: seedsFrom(first, count, feature), quiet: values.quiet };
   } catch {
     return undefined;
   }
 }
 
 /** Prints the trace of one run, or a line per seed. @returns the number of runs that violated an invariant */
-async function run({ first, count, quiet }: NonNullable<ReturnType<typeof parseOptions>>): Promise<number> {
+async function run({ seeds, quiet }: NonNullable<ReturnType<typeof parseOptions>>): Promise<number> {
+  const count = seeds.length;
   const print = (line: string): void => void process.stdout.write(`${line}\n`);
   const { failures, runsWith, rarestPair } = await runSeeds(
-    first,
-    count,
+    seeds,
     (seed, { swarm, trace, hash, failure }) => {
       if (count === 1 && !quiet) print(trace.join('\n'));
       const shape = `${swarm.regions.length} regions, ${swarm.shards} shards`;

@@ -73,6 +73,14 @@ const longest = custom<string, string>({
 /** A few heartbeats. */
 const ticketLeaseMillis = 250;
 
+/** Only pages write these. */
+const pageFields: Readonly<Record<string, SimField>> = {
+  marks: { policy: addWinsMap(counter()) },
+  cells: { policy: addWinsMap(addWinsSet()) },
+  choice: { policy: multiValue() },
+  body: { policy: text() },
+};
+
 const fieldsByType: Readonly<
   Record<
     string,
@@ -106,6 +114,7 @@ const fieldsByType: Readonly<
   profile: {
     onDelete: 'delete-wins',
     fields: {
+      ...pageFields,
       name: { policy: lastWriterWins(), draw: set },
       tags: { policy: addWinsSet(), draw: element },
       blocked: { policy: removeWinsSet(), draw: element },
@@ -152,6 +161,7 @@ const fieldsByType: Readonly<
   note: {
     onDelete: 'update-wins',
     fields: {
+      ...pageFields,
       body: {
         policy: text(),
         draw: (random) => ({ op: 'splice', index: 0, delete: 0, insert: random.pick(['ab', 'c', 'xyz']) }),
@@ -175,7 +185,7 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     consistency: 'strong',
     partitionBy: { idBefore: ':' },
-    fields: { owner: { policy: lastWriterWins(), draw: set }, coins: { policy: counter() } },
+    fields: { ...pageFields, owner: { policy: lastWriterWins(), draw: set }, coins: { policy: counter() } },
   },
   /** The same, in later releases only. */
   vault: {

@@ -15,6 +15,7 @@ import {
   whyOutdated,
 } from '../checks/commit-checks.js';
 import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
+import { Pages } from '../pages/pages.js';
 import { Client, request } from './clients.js';
 import { causeDisasters } from './disasters.js';
 import { accounts, visitsField } from './entity-types.js';
@@ -37,6 +38,8 @@ export interface SimulationResult {
 }
 
 const clients = 9;
+/** The four tabs of pages cost as much time as the other clients. */
+const clientsBesidePages = 3;
 const troubleMillisMax = 120_000;
 /** Time for each condition after the last fault. It includes the operator's work. */
 const recoveryMillisMax = 90_000;
@@ -44,18 +47,25 @@ const recoveryMillisMax = 90_000;
 const forgedRecordMillis = 100;
 const pollMillis = 200;
 
+const randomOf = (seed: number): SeededRandom => new SeededRandom(seed).branch('run');
+
+export function swarmOf(seed: number): Swarm {
+  return drawSwarm(randomOf(seed).branch('swarm'));
+}
+
 /**
  * One run. Clients and an operator use the features that the seed draws, while faults and disasters occur; the observer checks
  * each commit and response. Then the operator repairs what the status shows, and the regions must be equal, have what clients
  * were promised, and work. The same seed gives the same run.
  */
 export async function simulate(seed: number): Promise<SimulationResult> {
-  const random = new SeededRandom(seed).branch('run');
-  const swarm = drawSwarm(random.branch('swarm'));
+  const random = randomOf(seed);
+  const swarm = swarmOf(seed);
   const world = new SimWorld(swarm, random.branch('world'));
   const operator = new Operator(world, random.branch('operator'), swarm);
   const history: ClientHistory = { commands: [], strongReads: [], announced: new Set() };
-  const run = { world, swarm, operator, history, random };
+  const pages = swarm.has('pages') ? new Pages(world, swarm, history, random.branch('pages')) : undefined;
+  const run = { world, swarm, operator, history, pages, random };
   const follower = swarm.has('feeds')
     ? new FeedFollower(world, random.branch('feed'), history.announced)
     : undefined;
@@ -106,6 +116,7 @@ interface Run {
   readonly swarm: Swarm;
   readonly operator: Operator;
   readonly history: ClientHistory;
+  readonly pages: Pages | undefined;
   readonly random: SeededRandom;
 }
 
@@ -116,11 +127,12 @@ async function complete(world: SimWorld, work: Promise<void>, millisMax: number)
   if (!(await world.step(() => isDone, millisMax))) throw new BrokenInvariant('a request did not end');
 }
 
-async function causeTrouble({ world, swarm, operator, history, random }: Run): Promise<void> {
+async function causeTrouble({ world, swarm, operator, history, pages, random }: Run): Promise<void> {
   const untilMillis = world.now + swarm.spanMillis;
   const client = (id: number): Client => new Client(world, swarm, history, random.branch(`client ${id}`), id);
   await Promise.all([
-    ...Array.from({ length: clients }, (_, id) => client(id).run(untilMillis)),
+    ...Array.from({ length: pages ? clientsBesidePages : clients }, (_, id) => client(id).run(untilMillis)),
+    pages?.run(untilMillis),
     operator.doPlannedWork(),
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
     causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
@@ -168,6 +180,7 @@ async function recover(run: Run): Promise<void> {
   await eventually(world, whyNotWell);
   if (swarm.has('moves')) await finishMoves(run);
   for (const region of world.regions) await probe(world, region);
+  if (!world.observer.isForked) await run.pages?.checkLiveness((whyNot) => eventually(world, whyNot));
   await eventually(world, whyNotWell);
 }
 
@@ -220,6 +233,7 @@ async function checkEnd(run: Run): Promise<void> {
   const checks = new HistoryChecks(history, databases[0]!, observer);
   checks.checkCommands();
   if (swarm.has('queries')) await checkPast(run);
+  await run.pages?.checkEnd((whyNot) => eventually(world, whyNot));
   if (observer.isForked || observer.hasLostDecisions) return;
   checks.checkStrongReads();
   if (!swarm.has('moves')) checks.checkLinearizable();

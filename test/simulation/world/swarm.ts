@@ -16,6 +16,8 @@ const featureShares = {
   feeds: 0.4,
   // Also reads of the past, at the end of the run.
   queries: 0.5,
+  // Live objects, texts and lists in browsers.
+  pages: 0.3,
   strong: 0.6,
   groups: 0.4,
   escrow: 0.7,

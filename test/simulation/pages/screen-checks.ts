@@ -1,0 +1,180 @@
+import { ContentString, decodeUpdate, Item } from 'yjs';
+import type { EntityRef, FieldOperation, JsonObject, Seen } from '@atoll/api/types.js';
+import type { EntityRecord } from '@atoll/client/internal';
+import { entityKey } from '@atoll/core/events/event.js';
+import { BrokenInvariant, readEvent } from '../checks/commit-checks.js';
+import type { SimWorld } from '../world/sim-world.js';
+
+/**
+ * A change adds 1 to a mark of its own, and replaces the cell of its person. An edit of the text types a character of its own. So a
+ * value shows which changes it has, how often, and in which order.
+ */
+export interface PageValue {
+  readonly marks?: Readonly<Record<string, number>>;
+  readonly cells?: Readonly<Record<string, readonly string[]>>;
+  readonly choice?: string | { readonly siblings: readonly string[] } | null;
+  readonly body?: string;
+}
+
+export interface MadeChange {
+  /** The mark or the character. */
+  readonly name: string;
+  readonly person: string;
+  readonly isText: boolean;
+  /** The version that the browser had. */
+  readonly seen: Seen;
+  /** If it sets the multi-value field: the values that its person had seen there. */
+  readonly replaces?: ReadonlySet<string> | undefined;
+  /** The order in which changes have entered the store of a browser. Absent: a reload may still lose it. */
+  place?: number;
+  /** A screen has had the mark. An invalid change has no preview. */
+  wasShown?: boolean;
+  end?: 'refused' | 'undecided';
+  /** A person has deleted the character. */
+  isErased?: boolean;
+}
+
+/** What the checks know of one browser. */
+interface Person {
+  /** When a response first gave the browser each mark or character. */
+  readonly takenMillis: Map<string, number>;
+  readonly choices: Set<string>;
+  behindMillis: number;
+  hasPendingDelete: boolean;
+}
+
+/** Reasons for which an edit of a text may be refused while no database is lost. */
+const harmlessRefusals = /^(permission_denied|mutation_expired) |The text was reset/;
+
+export function choicesOf({ choice }: PageValue): readonly string[] {
+  return typeof choice === 'string' ? [choice] : (choice?.siblings ?? []);
+}
+
+/** The promises of docs/reference/live.md, for every screen and at the end. */
+export class ScreenChecks {
+  readonly made = new Map<string, MadeChange>();
+  hasDeletes = false;
+  private readonly people = new Map<string, Person>();
+  private readonly refusalIds = new Set<string>();
+
+  constructor(
+    private readonly world: SimWorld,
+    private readonly entity: EntityRef,
+  ) {}
+
+  person(name: string): Person {
+    const fresh = {
+      takenMillis: new Map(),
+      choices: new Set<string>(),
+      behindMillis: -1,
+      hasPendingDelete: false,
+    };
+    if (!this.people.has(name)) this.people.set(name, fresh);
+    return this.people.get(name)!;
+  }
+
+  recordWritten(person: string, { value, refusals }: EntityRecord): void {
+    const { takenMillis } = this.person(person);
+    for (const { id, operations, code, reason, isUndecided } of refusals) {
+      if (this.refusalIds.has(id)) continue;
+      this.refusalIds.add(id);
+      this.world.tally(isUndecided ? 'change of a page undecided' : 'change of a page refused');
+      if (code === 'mutation_expired') this.world.tally('key of a page expired');
+      for (const change of operations.flatMap(namesIn).flatMap((name) => this.made.get(name) ?? [])) {
+        // A page also sends text that a region has lost: that of other people, and its own.
+        if (change.person === person)
+          change.end = isUndecided || takenMillis.has(change.name) ? 'undecided' : 'refused';
+        const isHarmless =
+          harmlessRefusals.test(`${code} ${reason}`) || this.world.observer.lostDatabases > 0;
+        this.check(!change.isText || isHarmless, `the typed ${change.name} is refused: ${reason}`);
+      }
+    }
+    const { marks = {}, body = '' } = (value ?? {}) as PageValue;
+    for (const name of [...Object.keys(marks), ...body])
+      if (!takenMillis.has(name)) takenMillis.set(name, this.world.now);
+    this.checkOrder(value ?? {});
+  }
+
+  /** @param before the marks of the last screen of this tab, or the person's saved ones if the tab is new */
+  screenShown(person: string, before: readonly string[], value: PageValue, state: string): void {
+    const { takenMillis, choices, behindMillis } = this.person(person);
+    this.world.tally('screen');
+    this.checkOnce(value);
+    for (const choice of choicesOf(value)) choices.add(choice);
+    for (const name of Object.keys(value.marks ?? {})) this.made.get(name)!.wasShown = true;
+    for (const name of before) {
+      const change = this.made.get(name)!;
+      if (value.marks?.[name] !== undefined || change.end || this.mayBeDeleted(change, person)) continue;
+      this.check(change.person !== person, `${name} has vanished from its own page`);
+      const hasWaited = behindMillis >= (takenMillis.get(name) ?? 0);
+      this.check(
+        hasWaited && state !== 'fresh',
+        `the page of ${person} goes back before ${name}, and is ${state}`,
+      );
+      this.world.tally('page goes back');
+    }
+  }
+
+  checkOnce({ marks = {} }: PageValue): void {
+    for (const [name, times] of Object.entries(marks))
+      this.check(times === 1, `${name} is shown ${times} times`);
+  }
+
+  /** @param value of all regions */
+  checkEnd(value: PageValue): void {
+    const { marks = {}, body = '' } = value;
+    this.checkOrder(value);
+    for (const change of this.made.values()) {
+      const { name, isText, place, end, isErased, replaces, person } = change;
+      const times = isText ? body.split(name).length - 1 : (marks[name] ?? 0);
+      this.check(times <= 1, `${name} is stored ${times} times`);
+      this.check(times === 0 || end !== 'refused', `${name} was called refused, and is stored`);
+      if (place === undefined || end || isErased || this.mayBeDeleted(change, person)) continue;
+      this.check(times === 1, `${name} is lost without a refusal`);
+      const isReplaced = [...this.made.values()].some(
+        (later) => later.replaces?.has(name) && later.end !== 'refused',
+      );
+      this.check(
+        !replaces || isReplaced || choicesOf(value).includes(name),
+        `${name} was overwritten unseen`,
+      );
+    }
+  }
+
+  /** The cell of a person has only the last change. Refused and undecided ones do not count. */
+  private checkOrder({ marks = {}, cells = {} }: PageValue): void {
+    const stored = Object.keys(marks)
+      .flatMap((name) => this.made.get(name) ?? [])
+      .filter(({ end }) => !end);
+    for (const { name, person, place = 0 } of stored) {
+      if (!cells[person]?.includes(name)) continue;
+      const later = stored.find((other) => other.person === person && (other.place ?? 0) > place);
+      this.check(!later, `${name} has taken effect after ${later?.name}`);
+    }
+  }
+
+  /** True if a delete may have come after the change, or beside it. */
+  private mayBeDeleted({ seen, person: author }: MadeChange, viewer: string): boolean {
+    const { world } = this;
+    if (!this.hasDeletes) return false;
+    // A page that continues behind can write where a delete is missing.
+    if (this.person(viewer).hasPendingDelete || this.person(author).behindMillis >= 0) return true;
+    if (world.observer.lostDatabases > 0) return true;
+    return world.databases
+      .flatMap(({ shards }) => shards.flatMap(({ histories }) => histories.get(entityKey(this.entity)) ?? []))
+      .some(({ actor, seq, bytes }) => seq > (seen[actor] ?? 0) && readEvent(bytes).kind === 'delete');
+  }
+
+  private check(condition: boolean, sentence: string): void {
+    if (!condition) this.world.observer.promiseBroken(new BrokenInvariant(`live objects: ${sentence}`));
+  }
+}
+
+function namesIn({ field, key, update }: FieldOperation & JsonObject): readonly string[] {
+  if (field === 'marks') return [key as string];
+  if (field !== 'body') return [];
+  const { structs } = decodeUpdate(Buffer.from(update as string, 'base64'));
+  return structs.flatMap((one) =>
+    one instanceof Item && one.content instanceof ContentString ? [...one.content.str] : [],
+  );
+}
