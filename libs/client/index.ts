@@ -5,7 +5,7 @@ export type { BatchOutcome } from './session/batch.js';
 export type { Written } from './session/changes.js';
 export type { Changed, EntityApi } from './session/entities.js';
 export type { ListSnapshot, LiveList } from './session/followed-query.js';
-export type { QueryPage, Selection } from './session/queries.js';
+export type { QueryPage } from './session/queries.js';
 export type {
   Conflict,
   ConflictPage,
@@ -15,6 +15,7 @@ export type {
   Read,
   StrongRead,
 } from './session/reads.js';
+export type { Selection } from './session/selection.js';
 export type { SessionOptions } from './session/session-context.js';
 export {
   guard,

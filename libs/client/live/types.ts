@@ -1,6 +1,6 @@
 import type { EntityRef } from '@atoll/api/types.js';
 import type { Atoll, EntityOperation, EntityValue, IndexName } from '@atoll/schema';
-import type { QueryArguments } from '../session/queries.js';
+import type { QueryArguments } from '../session/selection.js';
 import type { Subscribable } from './observable.js';
 import type { StoredRefusal } from './record.js';
 

@@ -15,13 +15,7 @@ import {
 import { followChanges } from './follow-changes.js';
 import { FollowedQuery, type LiveList } from './followed-query.js';
 import { markAsStrong, type Inputs } from './guard.js';
-import {
-  queryIndex,
-  type AnySelection,
-  type QueryArguments,
-  type QueryOptions,
-  type QueryPage,
-} from './queries.js';
+import { queryIndex, type AnySelection, type QueryOptions, type QueryPage } from './queries.js';
 import {
   readInSession,
   readOf,
@@ -38,6 +32,7 @@ import {
   type ReadOptions,
   type StrongRead,
 } from './reads.js';
+import type { QueryArguments } from './selection.js';
 import type { SessionContext } from './session-context.js';
 import { regionOfReservation } from './with-reservation.js';
 

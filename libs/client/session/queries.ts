@@ -1,33 +1,14 @@
 import type * as api from '@atoll/api/types.js';
-import type { IndexFields, IndexRange, IndexWhere } from '@atoll/schema';
 import { AtollError } from '../errors.js';
 import type { CallOptions, RegionClient } from '../region-client.js';
 import { readOf, type Consistency, type EntityPage, type PageOptions, type ReadOptions } from './reads.js';
 import type { SessionContext } from './session-context.js';
-
-/** Which entities of the index `I` are wanted, and in which order. `E` is the declaration of their type. */
-export type Selection<E, I> = ([IndexFields<E, I>] extends [never]
-  ? { readonly where?: IndexWhere<E, I> }
-  : {
-      /** A value, or `null`, for each field in `by` of the index. For a set: one element. */
-      readonly where: IndexWhere<E, I>;
-    }) & {
-  /** Bounds for the field `orderBy` of the index. */
-  readonly range?: IndexRange<E, I> | undefined;
-  /** By the field `orderBy`, and then by id. Default: `asc`. */
-  readonly order?: 'asc' | 'desc' | undefined;
-} & Pick<PageOptions, 'limit'>;
 
 export interface QueryOptions<Counts extends boolean = boolean>
   extends ReadOptions<Exclude<Consistency, 'strong'>>, Pick<PageOptions, 'after'> {
   /** Also count the entities of all pages. */
   readonly count?: Counts;
 }
-
-/** The arguments after the name of an index. An index without `by` needs none. */
-export type QueryArguments<E, I, More = unknown> = [IndexFields<E, I>] extends [never]
-  ? [query?: Selection<E, I> & More]
-  : [query: Selection<E, I> & More];
 
 /** `Selection` of any index. */
 export type AnySelection = Pick<api.EntityQuery, 'where' | 'range' | 'order' | 'limit'>;

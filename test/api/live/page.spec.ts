@@ -183,7 +183,7 @@ describe('a change', () => {
       () => item.change([undefined as never]),
       () => live.item(undefined as never),
       () => live.item.list('byList', { where: { list: 'a' }, limit: Infinity }),
-      () => liveText({ ...item }, 'body'),
+      () => liveText({ ...item } as typeof item, 'body'),
       () => connectLive({ url: '/live', person: '' }),
     ];
     for (const call of calls) expect(call).toThrow(expect.objectContaining({ code: 'invalid_request' }));
