@@ -27,6 +27,7 @@ export async function buildRegion() {
     cwd: root,
     input: {
       main: join(folder, 'main.ts'),
+      doctor: join(folder, 'doctor.ts'),
       'health-check': join(folder, 'health-check.ts'),
       schema: join(root, 'libs', 'schema', 'index.ts'),
       'schema-internal': join(root, 'libs', 'schema', 'internal.ts'),

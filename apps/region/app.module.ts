@@ -1,4 +1,5 @@
 import { Module, type DynamicModule } from '@nestjs/common';
+import { DeploymentMonitor } from './checks/deployment-monitor.js';
 import type { Settings } from './config/settings.js';
 import { SettingsModule, type ProcessHost } from './config/settings.module.js';
 import { EngineModule } from './engine/engine.module.js';
@@ -39,7 +40,7 @@ import { TelemetryModule } from './telemetry/telemetry.module.js';
     HttpModule,
     GrpcModule,
   ],
-  providers: [SecretRotation],
+  providers: [SecretRotation, DeploymentMonitor],
 })
 export class AppModule {
   /** Adds the settings, which all other modules use. */

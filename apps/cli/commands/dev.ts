@@ -31,13 +31,27 @@ export function addDevCommands(
         return stopStack(command.optsWithGlobals<Pick<DevFlags, 'portBase'>>().portBase, output);
       }),
     );
-  addStackOptions(program.command('doctor').description('check whether this machine can run `dev`')).action(
-    (flags: DoctorFlags) =>
+  addStackOptions(
+    program
+      .command('doctor')
+      .description('check the deployment of a region, or whether this machine can run `dev`'),
+  )
+    .addOption(
+      new Option(
+        '--settings <file>',
+        'settings of a region: check its Postgres, Kafka, peers, clocks and certificates',
+      ).conflicts(['config', 'regions', 'portBase']),
+    )
+    .action((flags: DoctorFlags & { readonly settings?: string }) =>
       invocation.run(async (output) => {
+        if (flags.settings !== undefined) {
+          const { runDeploymentDoctor } = await import('../dev/deployment-doctor.js');
+          return runDeploymentDoctor(flags.settings, output);
+        }
         const { runDoctor } = await import('../dev/doctor.js');
         return runDoctor(flags, output, defaultDeclaration);
       }),
-  );
+    );
 }
 
 /** The options of every command that starts regions on this machine. Its flags extend `DevFlags`. */

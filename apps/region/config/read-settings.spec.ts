@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { generateKeyPairSync } from 'node:crypto';
 import { copyFile, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -212,9 +213,15 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     expect((await readSettings(valid)).certificates).toBeUndefined();
     const both = { ...files, ca: `${other.cert}\n${authority.cert}` };
     expect(await read(both)).toEqual(both);
+    const fixture = (name: string): string =>
+      readFileSync(new URL(`../../../test/api/certificates/${name}`, import.meta.url), 'utf8');
     for (const [wrong, reason] of [
       [await authority.issue('eu'), /cert\.pem needs the DNS name us\.atoll\.internal in subjectAltName/],
       [await authority.issue('us', -1), /cert\.pem expired on/],
+      [
+        { ...files, cert: fixture('server-only.pem'), key: fixture('localhost-key.pem') },
+        /needs both serverAuth and clientAuth/,
+      ],
       [{ ...files, ca: other.cert }, /cert\.pem is not signed by a CA in .*ca\.pem/],
       [{ ...files, key: (await authority.issue('us')).key }, /key\.pem is not the key of .*cert\.pem/],
       [{ ...files, cert: files.key }, /cert\.pem contains no valid certificate/],

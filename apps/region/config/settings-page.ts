@@ -70,10 +70,7 @@ need a restart. If a file is invalid, the old secrets stay valid, and the log na
 ## In production
 
 - **Postgres**: use \`sslmode=verify-full\` in the URL. Other modes are rejected, because clients differ in what they verify.
-- **The Postgres role** needs no superuser. It owns its database:
-  \`create role atoll login password '…'; create database atoll owner atoll\`. Or an administrator creates the schemas for it:
-  \`create schema atoll authorization atoll; create schema atoll_data authorization atoll\`. If a right is missing, the process stops at
-  once and prints the statements to run.
+- **The Postgres role** needs no superuser. [Postgres](postgres.md) lists its rights, the settings of the server, and poolers.
 - **SQL readers** need only the views in schema \`atoll_data\`, one per type: \`create role reader login password '…' connection limit 10;
   grant usage on schema atoll_data to reader; grant select on all tables in schema atoll_data to reader;
   revoke temporary on database atoll from public\`. Without the limit, a reader can take all connections of the server, and the region

@@ -56,7 +56,7 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
     },
     {
       provide: PEER_SERVICE,
-      inject: [SETTINGS, ENGINE, GrpcPeers, CallAuthenticator],
+      inject: [SETTINGS, ENGINE, GrpcPeers, CallAuthenticator, PeerKeys],
       useFactory: peerServiceOf,
     },
     { provide: KEY_FINGERPRINTS, inject: [PeerKeys], useFactory: (keys: PeerKeys) => keys.fingerprints },
@@ -96,10 +96,12 @@ function peerServiceOf(
   { process }: Region,
   peers: GrpcPeers,
   calls: CallAuthenticator,
+  { fingerprints }: PeerKeys,
 ): PeerServiceOptions {
   return {
     region,
     calls,
+    fingerprints,
     handlers: process.handlers,
     onHeartbeat: peers.receiveHeartbeat,
     onAck: peers.receiveAck,

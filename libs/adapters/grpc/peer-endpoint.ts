@@ -47,7 +47,13 @@ const channelOptions = {
 };
 
 export type Method =
-  'FetchEvents' | 'GetCursors' | 'TransferEscrow' | 'Request' | 'ForwardCommand' | 'RelayHeartbeat';
+  | 'Describe'
+  | 'FetchEvents'
+  | 'GetCursors'
+  | 'TransferEscrow'
+  | 'Request'
+  | 'ForwardCommand'
+  | 'RelayHeartbeat';
 export type StreamMethod = 'StreamHeartbeats' | 'StreamAcks' | 'StreamNotifications';
 
 /** The sending end of a stream. */

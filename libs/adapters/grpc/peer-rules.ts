@@ -22,6 +22,7 @@ export interface PeerRulesOptions {
 
 /** Regions that may call a method: all regions, only the region of this process, or only the others. */
 const allowedRegions: Readonly<Record<Method | StreamMethod, 'all' | 'own' | 'others'>> = {
+  Describe: 'all',
   FetchEvents: 'all',
   GetCursors: 'all',
   TransferEscrow: 'all',

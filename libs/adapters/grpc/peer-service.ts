@@ -15,7 +15,9 @@ import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CommitUnknown, LogUnavailable, type EventRange } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type Ack, type Heartbeat } from '@atoll/engine/ports/peers.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
+import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import { createCallGuard } from './call-guard.js';
+import { describeTo } from './check-peer.js';
 import type { CallKey } from './peer-authentication.js';
 import {
   decodeAck,
@@ -40,6 +42,8 @@ import { serverCredentialsOf } from './tls-certificates.js';
 
 export interface PeerServiceOptions extends PeerRulesOptions {
   readonly handlers: PeerHandlers;
+  /** Of the current keys, which `checkPeer` of another region compares with its own. */
+  readonly fingerprints?: () => readonly KeyFingerprints[];
   readonly onHeartbeat: (heartbeat: Heartbeat) => void;
   /** `region` is the authenticated sender. */
   readonly onAck: (region: string, ack: Ack) => void;
@@ -65,6 +69,9 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
   return {
     getChallenge: (_call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>) =>
       callback(null, methodOf('GetChallenge').responseSerialize({ challenge: options.calls.challenge() })),
+    describe: unary(options, 'Describe', async (_request, caller) =>
+      describeTo(caller, options.fingerprints?.() ?? []),
+    ),
     fetchEvents: unary(options, 'FetchEvents', async (range: EventRange) => {
       if (!isValidRange(range))
         throw new OperatingError(

@@ -49,6 +49,10 @@ export class TlsCertificates implements experimental.CertificateProvider {
     this.#files = files;
   }
 
+  get files(): CertificateFiles {
+    return this.#files;
+  }
+
   replace(files: CertificateFiles): void {
     this.#files = files;
     for (const listener of this.#caListeners) listener(this.#ca());

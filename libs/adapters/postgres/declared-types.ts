@@ -46,7 +46,8 @@ export async function checkTypes(url: string, types: EntityTypes): Promise<reado
   }
 }
 
-async function findUnreadable(
+/** The changes by which `types` cannot read stored events. */
+export async function findUnreadable(
   client: ClientBase,
   stored: Iterable<TypeDescription>,
   types: EntityTypes,

@@ -43,6 +43,22 @@ export async function ensureSchema(client: ClientBase, name: 'atoll' | 'atoll_da
 export async function migrate(client: ClientBase, steps: readonly Migration[] = migrations): Promise<void> {
   await ensureMigrationTable(client);
   await lockSchema(client);
+  for (const step of await pendingMigrations(client, steps)) {
+    await client.query(step.sql);
+    await client.query('insert into atoll.migration (number, name) values ($1, $2)', [
+      step.number,
+      recordedName(step),
+    ]);
+  }
+}
+
+/** The steps that the database lacks. Changes nothing. @throws DatabaseRefused as `migrate` does */
+export async function pendingMigrations(
+  client: ClientBase,
+  steps: readonly Migration[] = migrations,
+): Promise<readonly Migration[]> {
+  const { rowCount } = await client.query(`select where to_regclass('atoll.migration') is not null`);
+  if (rowCount === 0) return steps;
   const { rows } = await client.query<{ number: number; name: string }>(
     'select number, name from atoll.migration order by number',
   );
@@ -56,15 +72,10 @@ export async function migrate(client: ClientBase, steps: readonly Migration[] = 
   }
   for (const step of steps) {
     const recorded = applied.get(step.number);
-    if (recorded === recordedName(step)) continue;
-    if (recorded !== undefined)
+    if (recorded !== undefined && recorded !== recordedName(step))
       throw new DatabaseRefused(
         `the database was created by another build, which stores data in another format (schema ${step.number} is '${recorded}' there and '${recordedName(step)}' here): start that build, or use new databases in all regions`,
       );
-    await client.query(step.sql);
-    await client.query('insert into atoll.migration (number, name) values ($1, $2)', [
-      step.number,
-      recordedName(step),
-    ]);
   }
+  return steps.filter((step) => !applied.has(step.number));
 }

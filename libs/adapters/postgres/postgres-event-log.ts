@@ -35,6 +35,7 @@ import { openRegion, PostgresRegionDatabase, requireSameDatabase, type Standby }
 import {
   checkDatabase,
   checkPooler,
+  findProblems,
   type DatabaseNeeds,
   type DatabaseProblem,
 } from './requirements/check-database.js';
@@ -52,7 +53,7 @@ export interface PostgresEventLogOptions {
   /** Stored when the database is created. Later, another number is rejected. */
   readonly shards: number;
   /** The declared types, checked against those of the stored events. Absent: no check. */
-  readonly types?: EntityTypes;
+  readonly types?: EntityTypes | undefined;
   readonly applicationName?: string;
   readonly commitConnections?: number;
   readonly briefConnections?: number;
@@ -71,7 +72,7 @@ export interface PostgresEventLogOptions {
   readonly onOtherDatabase?: () => void;
 }
 
-const defaults = {
+export const defaults = {
   system: defaultSystem,
   applicationName: 'atoll',
   commitConnections: 2,
@@ -131,7 +132,11 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
       fresh.requireCheck(check);
       return mapErrors(fresh.transaction(action).finally(() => fresh.close()));
     });
-    return new PostgresEventLog(identity, pools, { actors, database, needs });
+    return new PostgresEventLog(identity, pools, {
+      actors,
+      database,
+      findProblems: () => findProblems(settings, needs),
+    });
   } catch (thrown) {
     await closeAll(pools);
     throw startError(thrown);
@@ -140,7 +145,7 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
   }
 }
 
-function needsOf(settings: typeof defaults): DatabaseNeeds {
+export function needsOf(settings: typeof defaults): DatabaseNeeds {
   const { standby, commitConnections, briefConnections, readConnections } = settings;
   // One more for the start, and later for `RegionDatabase`.
   return { standby, connections: commitConnections + briefConnections + readConnections + 1 };
@@ -183,7 +188,8 @@ export class PostgresEventLog implements EventLog {
   private readonly pools: Pools;
   readonly database: RegionDatabase;
   private readonly actors: Actors;
-  private readonly needs: DatabaseNeeds;
+  /** Repeats the checks of the start: settings, rights and passwords can change while a process runs. @throws LogUnavailable */
+  readonly findProblems: () => Promise<readonly DeploymentProblem[]>;
 
   constructor(
     identity: RegionIdentity,
@@ -191,22 +197,14 @@ export class PostgresEventLog implements EventLog {
     {
       actors,
       database,
-      needs,
-    }: { readonly actors: Actors; readonly database: RegionDatabase; readonly needs: DatabaseNeeds },
+      findProblems,
+    }: { readonly actors: Actors } & Pick<PostgresEventLog, 'database' | 'findProblems'>,
   ) {
     this.identity = identity;
     this.pools = pools;
     this.actors = actors;
     this.database = database;
-    this.needs = needs;
-  }
-
-  /** Repeats the checks of the start: settings and rights can change while a process runs. @throws LogUnavailable */
-  async findProblems(): Promise<readonly DeploymentProblem[]> {
-    const found = await mapErrors(
-      this.pools.reads.transaction((client, isPooled) => checkDatabase(client, this.needs, isPooled)),
-    );
-    return found.map(({ mayPass: _mayPass, ...problem }) => problem);
+    this.findProblems = findProblems;
   }
 
   /** Waits for the calls in progress, then closes all connections. */

@@ -43,34 +43,13 @@ const ownOid = '(select oid from pg_database where datname = current_database())
  */
 export async function openRegion(client: ClientBase, options: RegionOptions): Promise<RegionIdentity> {
   const server = await readServerIdentity(client);
-  const { rows } = await client.query<{
-    system: string;
-    region: string;
-    actor: string;
-    shards: number;
-    system_identifier: string;
-    timeline: number;
-    is_same_database: boolean;
-  }>(`select system, region, actor, shards, system_identifier::text, timeline,
-        coalesce(database_oid = ${ownOid}, true) as is_same_database
-      from atoll.region_identity for update`);
-  const found = rows[0];
-  if (found === undefined) return createRegion(client, options, server);
-
-  const { system, region, actor, shards } = found;
-  const isOwn = system === options.system && region === options.region;
-  if (!isOwn) requireNamedCopy(found, options);
-  if (shards !== options.shards) {
-    throw new DatabaseRefused(
-      `region '${region}' was created with ${shards} shards, but the configuration says ${options.shards}: the number cannot change`,
-    );
-  }
-  if (!isOwn) return takeOverCopy(client, options, server);
-  const recorded = { systemIdentifier: found.system_identifier, timeline: found.timeline };
-  if (isPromoted(recorded, server) && options.standby === 'synchronous')
+  await client.query('select from atoll.region_identity for update');
+  const found = await findRegion(client, options, server);
+  if (found.kind === 'empty') return createRegion(client, options, server);
+  if (found.kind === 'copy') return takeOverCopy(client, options, server);
+  if (found.isInStandby)
     await client.query('update atoll.region_identity set timeline = $1', [server.timeline]);
-  else if (!isSameServer(recorded, server) || !found.is_same_database)
-    await storeLoss(client, describeLoss(recorded, server));
+  if (found.loss !== undefined) await storeLoss(client, found.loss);
   // The server has withheld these values before.
   await client.query(
     `update atoll.region_identity set system_identifier = coalesce(nullif(system_identifier, 0), $1),
@@ -83,7 +62,76 @@ export async function openRegion(client: ClientBase, options: RegionOptions): Pr
     `update atoll.region_identity set server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid}
      where server_started_at is null`,
   );
-  return { system, region, actor, shards };
+  return found.identity;
+}
+
+/** What a database is for a region. */
+type FoundRegion =
+  | { readonly kind: 'empty' }
+  | { readonly kind: 'copy' }
+  /** `isInStandby`: the region continues in a synchronous standby that was promoted. `loss`: see `DatabaseState`. */
+  | {
+      readonly kind: 'own';
+      readonly identity: RegionIdentity;
+      readonly isInStandby: boolean;
+      readonly loss: string | undefined;
+    };
+
+/** Changes nothing. @throws DatabaseRefused as `openRegion` does */
+export async function findRegion(
+  client: ClientBase,
+  options: RegionOptions,
+  server: ServerIdentity,
+): Promise<FoundRegion> {
+  const { rows } = await client.query<{
+    system: string;
+    region: string;
+    actor: string;
+    shards: number;
+    system_identifier: string;
+    timeline: number;
+    is_same_database: boolean;
+    loss: string | null;
+  }>(`select system, region, actor, shards, system_identifier::text, timeline, loss,
+        coalesce(database_oid = ${ownOid}, true) as is_same_database
+      from atoll.region_identity`);
+  const found = rows[0];
+  if (found === undefined) return { kind: 'empty' };
+
+  const { system, region, actor, shards } = found;
+  const isOwn = system === options.system && region === options.region;
+  if (!isOwn) requireNamedCopy(found, options);
+  if (shards !== options.shards) {
+    throw new DatabaseRefused(
+      `region '${region}' was created with ${shards} shards, but the configuration says ${options.shards}: the number cannot change`,
+    );
+  }
+  if (!isOwn) {
+    await requireUnusedCopy(client, options);
+    return { kind: 'copy' };
+  }
+  const recorded = { systemIdentifier: found.system_identifier, timeline: found.timeline };
+  const isInStandby = isPromoted(recorded, server) && options.standby === 'synchronous';
+  const isSame = isInStandby || (isSameServer(recorded, server) && found.is_same_database);
+  const loss = found.loss ?? (isSame ? undefined : describeLoss(recorded, server));
+  return { kind: 'own', identity: { system, region, actor, shards }, isInStandby, loss };
+}
+
+/** @throws DatabaseRefused if processes of the other region use the database */
+async function requireUnusedCopy(client: ClientBase, { copyOf }: RegionOptions): Promise<void> {
+  const { rows } = await client.query<{ is_used: boolean; is_original: boolean }>(
+    `select exists (select from atoll.shard_owner where lease_until > clock_timestamp()) as is_used,
+       database_oid = ${ownOid} and server_started_at = pg_postmaster_start_time() as is_original
+     from atoll.region_identity`,
+  );
+  if (rows[0]?.is_original === true)
+    throw new DatabaseRefused(
+      `this is the database of region '${copyOf}' itself, and no copy: check ATOLL_POSTGRES_URL`,
+    );
+  if (rows[0]?.is_used !== false)
+    throw new DatabaseRefused(
+      `processes of region '${copyOf}' have just used this database. If it is a copy, start again in a minute; else check ATOLL_POSTGRES_URL`,
+    );
 }
 
 /** @throws DatabaseRefused unless `copyOf` names the owner of the database */
@@ -129,27 +177,12 @@ async function createRegion(
 
 /**
  * Makes the copy of a database of another region or system that of this region. It is as new as an empty one, and has most events already.
- *
- * @throws DatabaseRefused if processes of the other region use the database
  */
 async function takeOverCopy(
   client: ClientBase,
-  { system, region, shards, copyOf }: RegionOptions,
+  { system, region, shards }: RegionOptions,
   server: ServerIdentity,
 ): Promise<RegionIdentity> {
-  const { rows } = await client.query<{ is_used: boolean; is_original: boolean }>(
-    `select exists (select from atoll.shard_owner where lease_until > clock_timestamp()) as is_used,
-       database_oid = ${ownOid} and server_started_at = pg_postmaster_start_time() as is_original
-     from atoll.region_identity`,
-  );
-  if (rows[0]?.is_original === true)
-    throw new DatabaseRefused(
-      `this is the database of region '${copyOf}' itself, and no copy: check ATOLL_POSTGRES_URL`,
-    );
-  if (rows[0]?.is_used !== false)
-    throw new DatabaseRefused(
-      `processes of region '${copyOf}' have just used this database. If it is a copy, start again in a minute; else check ATOLL_POSTGRES_URL`,
-    );
   const actor = newActor(region);
   await client.query(
     `update atoll.region_identity set region = $1, actor = $2, system_identifier = $3, timeline = $4,

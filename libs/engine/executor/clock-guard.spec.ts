@@ -128,6 +128,22 @@ describe('the clock guard', () => {
     await guard.stop();
   });
 
+  it('warns once of a clock that differs by seconds, and accepts writes meanwhile', async () => {
+    const { guard, clock, telemetry } = await guardBeside(() => 0);
+    for (let second = 0; second < 10; second += 1) {
+      const sinceMillis = second % 3 === 0 ? clock.monotonicMillis() : undefined;
+      guard.recordHeartbeat({ region: 'us', wallMillis: clock.wallMillis() - 5_000 }, sinceMillis);
+      await clock.advance(1_000);
+    }
+    expect(guard.reading().isTrusted).toBe(true);
+    expect(telemetry.lines).toMatchObject([
+      { level: 'warn', message: 'the clock of this machine is 5 s ahead of region us' },
+    ]);
+    await clock.advance(20_000);
+    expect(telemetry.problems()).toEqual([]);
+    await guard.stop();
+  });
+
   it('ignores old samples, and keeps running while the database does not respond', async () => {
     let ahead = hour;
     const { guard, clock } = await guardBeside(() => ahead);

@@ -10,11 +10,10 @@ import type { Heartbeat } from '../ports/peers.js';
 import { Interval } from '../runtime/interval.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import { clockProblems, postgresClock } from './clock-problems.js';
 
 /** Older samples of another clock are ignored. */
 const sampleMillisMax = 10_000;
-
-const postgres = 'postgres';
 
 /**
  * Refuses timestamps from a wrong wall clock (PROTOCOL §10). It compares this clock with those of Postgres and of the other
@@ -23,8 +22,9 @@ const postgres = 'postgres';
  */
 export class ClockGuard {
   private readonly samples = new Map<string, ClockSample>();
+  /** The last samples with both bounds. A warning does not end with each heartbeat that echoes nothing. */
+  private readonly bounded = new Map<string, ClockSample>();
   private readonly polls: Interval;
-  private wasTrusted = true;
 
   constructor(private readonly context: RegionContext) {
     this.polls = new Interval(context.clock, context.timing.clockPollMillis, () => this.poll());
@@ -51,7 +51,7 @@ export class ClockGuard {
   ): void {
     if (wallMillis === undefined) return;
     const notAfterMillis = this.context.clock.monotonicMillis();
-    this.samples.set(region, { shownMillis: wallMillis, notBeforeMillis: sinceMillis, notAfterMillis });
+    this.record(region, { shownMillis: wallMillis, notBeforeMillis: sinceMillis, notAfterMillis });
   }
 
   /** The current time: by this wall clock if it is trusted, else by the median of the others. */
@@ -73,6 +73,11 @@ export class ClockGuard {
     return { wallMillis: clock.wallMillis(), monotonicMillis: clock.monotonicMillis() };
   }
 
+  private record(source: string, sample: ClockSample): void {
+    this.samples.set(source, sample);
+    if (Number.isFinite(sample.notBeforeMillis)) this.bounded.set(source, sample);
+  }
+
   private dropOld(nowMillis: number): void {
     for (const [source, { notAfterMillis }] of this.samples)
       if (nowMillis - notAfterMillis > sampleMillisMax) this.samples.delete(source);
@@ -91,7 +96,7 @@ export class ClockGuard {
     const { log, clock } = this.context;
     const notBeforeMillis = clock.monotonicMillis();
     const shownMillis = await log.nowMillis();
-    this.samples.set(postgres, {
+    this.record(postgresClock, {
       shownMillis,
       notBeforeMillis,
       notAfterMillis: clock.monotonicMillis(),
@@ -99,17 +104,17 @@ export class ClockGuard {
   }
 
   private report(): void {
-    const { telemetry } = this.context;
-    const { isTrusted, disagreements } = this.reading();
+    const { telemetry, timing } = this.context;
+    const check = this.reading();
     const own = this.own();
-    telemetry.gauge('clock_out_of_bounds', isTrusted ? 0 : 1);
+    telemetry.gauge('clock_out_of_bounds', check.isTrusted ? 0 : 1);
     for (const [against, sample] of this.samples) {
       const { least, most } = offsetBounds(sample, own);
       if (Number.isFinite(least)) telemetry.gauge('clock_ahead_millis', (least + most) / 2, { against });
     }
-    if (isTrusted === this.wasTrusted) return;
-    this.wasTrusted = isTrusted;
-    if (isTrusted) telemetry.log('info', 'the wall clock is within the bound again: writes are accepted');
-    else telemetry.log('error', 'the wall clock is out of bounds: writes are refused', { disagreements });
+    const recent = [...this.bounded].filter(
+      ([, { notAfterMillis }]) => own.monotonicMillis - notAfterMillis <= sampleMillisMax,
+    );
+    telemetry.report('clock', clockProblems(new Map(recent), own, timing.clockBoundMillis, check));
   }
 }

@@ -7,6 +7,7 @@ import {
   type PostgresEventLog,
   type PostgresEventLogOptions,
 } from '../postgres-event-log.js';
+import { inspectDatabase } from './inspect-database.js';
 
 let database: ScratchDatabase;
 const logs: PostgresEventLog[] = [];
@@ -66,6 +67,18 @@ test('a wrong login is refused at once', async () => {
   expect(await refusalOf(`${database.url}x`)).toMatch(/3D000.*create database/);
 });
 
+test('a process reports a password that was changed, while its connections still work', async () => {
+  const role = await database.createRole();
+  await database.superuser.query(`grant create on database ${database.name} to ${role.name}`);
+  const log = await open({ url: role.url });
+  await log.owners();
+  await database.superuser.query(`alter role ${role.name} password 'another'`);
+  expect(await log.findProblems()).toMatchObject([
+    { severity: 'error', remedy: expect.stringContaining('password') },
+  ]);
+  expect(await log.owners()).toHaveLength(4);
+});
+
 test('tables that were changed are reported by a running process, and refused with the statements that repair them', async () => {
   const log = await open();
   await log.declareIndexes([{ type: 'cart', by: [], orderBy: null }]);
@@ -121,4 +134,22 @@ test('a region needs none of the functions that managed services withhold, and u
 
   await database.superuser.query(`revoke execute on function ${functions} from public`);
   expect(await (await open()).database.read()).toMatchObject({ loss: undefined });
+});
+
+test('an inspection finds what a start would refuse or stop for, and changes nothing', async () => {
+  const inspect = (changes = {}) =>
+    inspectDatabase({ url: database.url, region: 'eu', shards: 4, ...changes });
+  const textsOf = async (changes = {}) => (await inspect(changes)).problems.map(({ problem }) => problem);
+  expect(await inspect()).toMatchObject({ problems: [], hasStarted: false });
+  const log = await open();
+  expect(await inspect()).toMatchObject({ problems: [], hasStarted: true });
+  expect(await textsOf({ shards: 8 })).toEqual([expect.stringContaining('created with 4 shards')]);
+  expect(await textsOf({ system: 'staging' })).toEqual([
+    expect.stringContaining(`belongs to system 'default'`),
+  ]);
+  await database.sql.query('update atoll.region_identity set database_oid = 1');
+  expect(await textsOf()).toEqual([expect.stringMatching(/cannot serve.*is a copy/)]);
+  expect(await log.database.read()).toMatchObject({ loss: undefined });
+  await database.sql.query(`insert into atoll.migration (number, name) values (99, 'later')`);
+  expect(await textsOf()).toEqual([expect.stringContaining('upgrade the program')]);
 });

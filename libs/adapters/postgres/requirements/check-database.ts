@@ -3,7 +3,8 @@
 import type { ClientBase } from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
-import { Connections, type ConnectionOptions } from '../connections.js';
+import { ConnectionFailed, Connections, type ConnectionOptions } from '../connections.js';
+import { unavailable } from '../failures.js';
 import type { Standby } from '../region-identity.js';
 import { runAsAdministrator } from './connection-failures.js';
 
@@ -128,6 +129,28 @@ export async function checkDatabase(
 }
 
 /**
+ * Runs `checkDatabase` over a new connection. Open ones would hide that the password or a certificate is no longer valid.
+ *
+ * @throws LogUnavailable if the server does not respond
+ */
+export async function findProblems(
+  options: Omit<ConnectionOptions, 'connections'>,
+  needs: DatabaseNeeds,
+): Promise<readonly DeploymentProblem[]> {
+  const connections = new Connections({ ...options, connections: 1, acquireMillisMax: 0 });
+  try {
+    const found = await connections.transaction((client, isPooled) => checkDatabase(client, needs, isPooled));
+    return found.map(({ mayPass: _mayPass, ...problem }) => problem);
+  } catch (thrown) {
+    if (thrown instanceof ConnectionFailed && thrown.advice.isLasting)
+      return [error(thrown.problem, thrown.advice.remedy)];
+    throw unavailable(thrown);
+  } finally {
+    await connections.close();
+  }
+}
+
+/**
  * Checks that a pooler serves the other connections of a process at the same time, while the caller holds one. In session mode,
  * those beyond the size of its pool would wait for ever.
  *
@@ -150,7 +173,7 @@ export async function checkPooler(
 
 const subject = 'Postgres';
 
-function error(problem: string, remedy: string): DatabaseProblem {
+export function error(problem: string, remedy: string): DatabaseProblem {
   return { subject, severity: 'error', problem, remedy };
 }
 

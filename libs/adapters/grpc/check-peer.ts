@@ -1,0 +1,176 @@
+import { connect } from 'node:tls';
+import { status, type ServiceError } from '@grpc/grpc-js';
+import type { ClockSample } from '@atoll/core/clocks/clock-check.js';
+import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import type { KeyFingerprints } from '../system/key-fingerprints.js';
+import type { CallSecrets } from './peer-authentication.js';
+import { PeerEndpoint } from './peer-endpoint.js';
+import { certificateNameOf, TlsCertificates, type CertificateFiles } from './tls-certificates.js';
+
+/** The region that checks. */
+export interface Caller {
+  readonly region: string;
+  readonly secrets: CallSecrets;
+  readonly fingerprints: readonly KeyFingerprints[];
+  /** Absent: connections without TLS. */
+  readonly certificates: CertificateFiles | undefined;
+}
+
+export type PeerReport = { readonly problems: readonly DeploymentProblem[] } &
+  /** Both regions accept each other's calls. `clock` is relative to `performance.now()`. */
+  (
+    | { readonly kind: 'responded'; readonly clock: ClockSample }
+    /** `refused`: the settings of one side are wrong. `silent`: the region may be down or cut off, or may not have started yet. */
+    | { readonly kind: 'refused' | 'silent' }
+  );
+
+/** `DescribeResponse` of peer.proto. */
+export interface PeerDescription {
+  readonly wallMillis: number;
+  readonly usedPeerKey: string;
+  readonly acceptedPeerKeys: readonly string[];
+}
+
+/** What the region with these fingerprints responds to `Describe`. */
+export function describeTo(caller: string, fingerprints: readonly KeyFingerprints[]): PeerDescription {
+  const peerKeys = fingerprints.filter(({ setting }) => setting === 'ATOLL_PEER_KEYS');
+  return {
+    wallMillis: Date.now(),
+    usedPeerKey: peerKeys.find(({ used }) => used !== null)?.used ?? '',
+    acceptedPeerKeys: peerKeys.find(({ region }) => region === caller)?.accepted ?? [],
+  };
+}
+
+/** For each of the two calls, and for the connection that explains their failure. */
+const stepMillisMax = 5_000;
+
+/** Calls one address of another region over a new connection, as replication does. It changes nothing, and never rejects. */
+export async function checkPeer(caller: Caller, region: string, address: string): Promise<PeerReport> {
+  const problemOf = ({ problem, remedy }: Cause): DeploymentProblem => ({
+    subject: `region ${region}`,
+    severity: 'error',
+    problem: `${address} ${problem}`,
+    remedy,
+  });
+  const endpoint = new PeerEndpoint({
+    address,
+    caller: caller.region,
+    callee: region,
+    secrets: () => caller.secrets,
+    certificates: caller.certificates && new TlsCertificates(caller.certificates),
+    use: 'peer',
+  });
+  try {
+    // The first call includes the time to connect, so the second one reads the clock more precisely.
+    await endpoint.call('Describe', {}, stepMillisMax);
+    const notBeforeMillis = performance.now();
+    const theirs = await endpoint.call<PeerDescription>('Describe', {}, stepMillisMax);
+    const clock = { shownMillis: theirs.wallMillis, notBeforeMillis, notAfterMillis: performance.now() };
+    const ours = describeTo(region, caller.fingerprints);
+    const haveSameKeys =
+      theirs.acceptedPeerKeys.includes(ours.usedPeerKey) &&
+      ours.acceptedPeerKeys.includes(theirs.usedPeerKey);
+    return { kind: 'responded', clock, problems: haveSameKeys ? [] : [problemOf(otherPeerKeys)] };
+  } catch (error) {
+    const cause = refusalOf(error, caller.region, region) ?? (await probe(caller, region, address));
+    return { kind: cause.isSilent === true ? 'silent' : 'refused', problems: [problemOf(cause)] };
+  } finally {
+    endpoint.close();
+  }
+}
+
+interface Cause {
+  /** Follows the address. */
+  readonly problem: string;
+  readonly remedy: string;
+  readonly isSilent?: boolean;
+}
+
+const otherPeerKeys: Cause = {
+  problem:
+    'has other keys for session tokens, so a client cannot take its session from one region to the other',
+  remedy: 'give all regions the same ATOLL_PEER_KEYS',
+};
+
+function refusalOf(error: unknown, caller: string, region: string): Cause | undefined {
+  switch ((error as Partial<ServiceError>).code) {
+    case status.UNAUTHENTICATED:
+      return {
+        problem: `does not accept the signature of ${caller}`,
+        remedy: `check that this address in ATOLL_PEERS leads to ${region}, and that both regions have the same ATOLL_SYSTEM and each other's key in ATOLL_PUBLIC_KEYS`,
+      };
+    case status.PERMISSION_DENIED:
+      return {
+        problem: `does not accept the certificate of ${caller}`,
+        remedy: `add the CA of ${caller} to the file ca in ATOLL_TLS of ${region}, and let balancers pass TLS through`,
+      };
+    case status.UNIMPLEMENTED:
+      return {
+        problem: 'responds, but not as a region of Atoll',
+        remedy: `name the gRPC port of ${region} in ATOLL_PEERS, by default 7420`,
+      };
+    default:
+      return undefined;
+  }
+}
+
+/** gRPC reports all failures of a connection as one status. A connection of its own shows the cause. */
+async function probe({ certificates }: Caller, region: string, address: string): Promise<Cause> {
+  const found = await handshake(address, certificateNameOf(region), certificates);
+  const sameTls = `set ATOLL_TLS in all regions or in none, and name the gRPC port of ${region} in ATOLL_PEERS`;
+  if (found.kind === 'tls' && !certificates)
+    return { problem: 'uses TLS, and this region does not', remedy: sameTls };
+  if (found.kind === 'plain' && certificates)
+    return { problem: 'does not use TLS, and this region does', remedy: sameTls };
+  if (found.kind === 'tls' && found.distrust !== undefined)
+    return {
+      problem: `has a certificate that this region does not accept: ${found.distrust}`,
+      remedy: `${region} needs a valid certificate for ${certificateNameOf(region)}, of a CA in the file ca in ATOLL_TLS of this region. Check also that the address leads to ${region}`,
+    };
+  return {
+    problem:
+      found.kind === 'none'
+        ? `cannot be reached: ${found.reason}`
+        : 'accepts connections, but no process responds',
+    remedy: `check that ${region} runs, that ATOLL_PEERS names its gRPC port, and the firewalls between the regions`,
+    isSilent: true,
+  };
+}
+
+type Handshake =
+  /** `distrust`: why the certificate of the server is not valid. */
+  | { readonly kind: 'tls'; readonly distrust: string | undefined }
+  | { readonly kind: 'plain' }
+  | { readonly kind: 'none'; readonly reason: string };
+
+/** Begins TLS, whatever the settings say, and sends nothing after the handshake. */
+function handshake(
+  address: string,
+  servername: string,
+  files: CertificateFiles | undefined,
+): Promise<Handshake> {
+  const cut = address.lastIndexOf(':');
+  const [host, port] = [address.slice(0, cut).replace(/^\[|\]$/g, ''), Number(address.slice(cut + 1))];
+  const socket = connect({
+    host,
+    port,
+    servername,
+    ...files,
+    ALPNProtocols: ['h2'],
+    rejectUnauthorized: false,
+  });
+  const timer = setTimeout(() => socket.destroy(new Error('no response in time')), stepMillisMax);
+  return new Promise<Handshake>((resolve) => {
+    socket.once('secureConnect', () =>
+      resolve({ kind: 'tls', distrust: socket.authorized ? undefined : String(socket.authorizationError) }),
+    );
+    socket.on('error', ({ code, message }: NodeJS.ErrnoException) =>
+      resolve(
+        code?.startsWith('ERR_SSL_') === true ? { kind: 'plain' } : { kind: 'none', reason: code ?? message },
+      ),
+    );
+  }).finally(() => {
+    clearTimeout(timer);
+    socket.destroy();
+  });
+}

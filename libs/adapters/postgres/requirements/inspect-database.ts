@@ -1,0 +1,106 @@
+import type { ClientBase } from 'pg';
+import type { ClockSample } from '@atoll/core/clocks/clock-check.js';
+import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import { ConnectionFailed, Connections } from '../connections.js';
+import { findUnreadable, readTypes } from '../declared-types.js';
+import { DatabaseRefused, messageOf } from '../failures.js';
+import { pendingMigrations } from '../migrate.js';
+import { migrations } from '../migrations.js';
+import { defaults, needsOf, type PostgresEventLogOptions } from '../postgres-event-log.js';
+import { findRegion } from '../region-identity.js';
+import { checkDatabase, checkPooler, error } from './check-database.js';
+import { readServerIdentity } from './server-identity.js';
+
+export interface DatabaseReport {
+  readonly problems: readonly DeploymentProblem[];
+  /** Clauses about the server and the content of the database. */
+  readonly facts: readonly string[];
+  /** True if the region has used the database. */
+  readonly hasStarted: boolean;
+  /** Relative to `performance.now()`. */
+  readonly clock?: ClockSample;
+}
+
+type Options = typeof defaults & PostgresEventLogOptions;
+
+/** Finds what `openPostgresEventLog` would refuse or report. It changes nothing, blocks no process of the region, and never rejects. */
+export async function inspectDatabase(given: PostgresEventLogOptions): Promise<DatabaseReport> {
+  const options = { ...defaults, ...given };
+  const needs = needsOf(options);
+  const connections = new Connections({ ...options, connections: 1, acquireMillisMax: 0 });
+  try {
+    const [report, isPooled] = await connections.transaction(async (client, isPooled) => {
+      const notBeforeMillis = performance.now();
+      const { rows } = await client.query<{ now: string; version: string }>(
+        `select extract(epoch from clock_timestamp()) * 1000 as now, split_part(current_setting('server_version'), ' ', 1) as version`,
+      );
+      const clock = { shownMillis: Number(rows[0]?.now), notBeforeMillis, notAfterMillis: performance.now() };
+      const problems = await checkDatabase(client, needs, isPooled);
+      const content = problems.some(({ severity }) => severity === 'error')
+        ? nothing
+        : await inspectContent(client, options);
+      const facts = [
+        `version ${rows[0]?.version}`,
+        isPooled ? 'behind a pooler' : 'direct connection',
+        ...content.facts,
+      ];
+      return [{ ...content, problems: [...problems, ...content.problems], facts, clock }, isPooled] as const;
+    }, 'repeatable read read only');
+    if (isPooled) await checkPooler(options, needs);
+    return report;
+  } catch (thrown) {
+    return { ...nothing, problems: [problemOf(thrown)] };
+  } finally {
+    await connections.close();
+  }
+}
+
+const nothing: DatabaseReport = { problems: [], facts: [], hasStarted: false };
+
+function problemOf(thrown: unknown): DeploymentProblem {
+  if (thrown instanceof ConnectionFailed) return error(thrown.problem, thrown.advice.remedy);
+  if (thrown instanceof DatabaseRefused)
+    return error(thrown.message, 'check that ATOLL_POSTGRES_URL leads to the database of this region');
+  return error(`the check has failed: ${messageOf(thrown)}`, 'look at the log of Postgres');
+}
+
+/** @throws DatabaseRefused */
+async function inspectContent(client: ClientBase, options: Options): Promise<DatabaseReport> {
+  const server = await readServerIdentity(client);
+  const isWithheld = server.systemIdentifier === '0' || server.timeline === 0;
+  const facts = isWithheld ? ['it withholds its identity, so a failover is checked like a restart'] : [];
+  const pending = (await pendingMigrations(client)).length;
+  if (pending === migrations.length) return { ...nothing, facts: [...facts, 'empty until the first start'] };
+  // The statements below need the current schema.
+  if (pending > 0)
+    return {
+      problems: [],
+      facts: [...facts, `the next start applies ${pending} migrations`],
+      hasStarted: true,
+    };
+
+  const found = await findRegion(client, options, server);
+  const problems: DeploymentProblem[] = [];
+  if (found.kind === 'own' && found.loss !== undefined)
+    problems.push(
+      error(
+        `the region cannot serve: ${found.loss}`,
+        `start it, and run "atoll region join ${options.region}"`,
+      ),
+    );
+  const unreadable = options.types
+    ? await findUnreadable(client, await readTypes(client), options.types)
+    : [];
+  for (const detail of unreadable)
+    problems.push(
+      error(
+        `the declaration cannot read events that this region stores: ${detail}`,
+        'undo this change of the declaration',
+      ),
+    );
+  const content =
+    found.kind === 'own'
+      ? `in use as ${found.identity.actor}`
+      : `the next start takes over this copy of ${options.copyOf}`;
+  return { problems, facts: [...facts, content], hasStarted: found.kind === 'own' };
+}
