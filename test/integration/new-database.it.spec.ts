@@ -156,6 +156,9 @@ it.concurrent(
 
     // The runbook backup-and-restore.
     await second.suite.replaceDatabase('de', first.suite.databaseUrl('de'));
+    // A process refuses a copy whose leases have not ended.
+    const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
+    await until(async () => (await execute(second.suite.databaseUrl('de'), leases)).length === 0, patient);
     const environment = { ATOLL_SYSTEM: 'backup-test', ATOLL_COPY_OF: 'production/de' };
     await second.suite.restart('de', { environment });
     await second.suite.ready('de');

@@ -107,7 +107,7 @@ describe.each(driverNames)('topics with %s', (driver) => {
     await transport.close();
   });
 
-  it('include a control topic', async () => {
+  it('include a control topic, which another region may share', async () => {
     const transport = new KafkaTransport(harness.settings(harness.reader));
     const end = await broker.asAdmin(async (admin) => {
       await transport.open();
@@ -117,6 +117,7 @@ describe.each(driverNames)('topics with %s', (driver) => {
     await transport.writeControlRecord('eu', Uint8Array.of(1, 2), Uint8Array.of(3));
     const [after] = await broker.asAdmin((admin) => admin.fetchTopicOffsets('atoll.control'));
     expect(BigInt(after?.high ?? 0)).toBe(end + 1n);
+    await transport.writeControlRecord('other', Buffer.from('{"region":"other"}'), Uint8Array.of(4));
     const last = await transport.lastControlRecord();
     expect([[...(last?.value ?? [])], [...(last?.proof ?? [])]]).toEqual([[1, 2], [3]]);
     await transport.close();

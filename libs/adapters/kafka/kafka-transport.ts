@@ -14,10 +14,14 @@ import type { KafkaDriver, OffsetRange } from './driver.js';
 import { messageOf } from './error-message.js';
 import { loadDriver } from './load-driver.js';
 import { ProducerConnection } from './producer-connection.js';
+import { senderOf } from './sender-of.js';
 import { clusterOf, limits, type KafkaLog, type KafkaSettings } from './settings.js';
 import { KafkaSubscription, type StartOffsets } from './subscription.js';
 import { controlTopicOf, ensureTopics, eventTopicShape, topicsIn } from './topics.js';
 import { withTimeout } from '../system/with-timeout.js';
+
+/** Regions that share a cluster write to one control topic, each process once a second. */
+const controlRecordsRead = 32;
 
 /** The transport over Kafka. It connects on demand, so a process can start while clusters are down. */
 export class KafkaTransport implements Transport {
@@ -129,22 +133,26 @@ export class KafkaTransport implements Transport {
   }
 
   lastOwnRecords(cluster = this.#settings.region): Promise<readonly IncomingRecord[]> {
-    return this.#lastRecordsOf(cluster, this.#ownTopic);
+    return this.#lastRecordsOf(cluster, this.#ownTopic, 1);
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
     const { system, region } = this.#settings;
-    return (await this.#lastRecordsOf(region, controlTopicOf(system))).find(({ shard }) => shard === 0);
+    const records = await this.#lastRecordsOf(region, controlTopicOf(system), controlRecordsRead);
+    const isOfOtherRegion = (record: IncomingRecord): boolean =>
+      senderOf(record).some((sender) => sender.region !== region);
+    return records.findLast((record) => record.shard === 0 && !isOfOtherRegion(record));
   }
 
-  async #lastRecordsOf(region: string, topic: string): Promise<readonly IncomingRecord[]> {
+  /** The last `count` records of each partition, oldest first. */
+  async #lastRecordsOf(region: string, topic: string, count: number): Promise<readonly IncomingRecord[]> {
     try {
       const ranges = await withTimeout(
         limits.requestMillisMax,
         `finding the end of ${topic}`,
         this.#prepare(region).then(() => this.#driver.offsetRanges(this.#clusterOf(region), [topic])),
       );
-      return await this.#readLastRecords(region, topic, ranges);
+      return await this.#readLastRecords(region, topic, ranges, count);
     } catch (cause) {
       this.#prepared.delete(region);
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
@@ -155,23 +163,33 @@ export class KafkaTransport implements Transport {
     region: string,
     topic: string,
     ranges: readonly OffsetRange[],
+    count: number,
   ): Promise<readonly IncomingRecord[]> {
     const origin = this.#settings.region;
-    const count = ranges.filter(({ earliest, end }) => end > earliest).length;
-    if (count === 0) return [];
-    const next = new Map(
-      ranges.map(({ partition, earliest, end }) => [partition, end > earliest ? end - 1n : end]),
+    /** By partition that is not read yet: its end. */
+    const unread = new Map(
+      ranges.flatMap(({ partition, earliest, end }) => (end > earliest ? [[partition, end]] : [])),
     );
-    const found = new Map<number, IncomingRecord>();
+    if (unread.size === 0) return [];
+    const next = new Map(
+      ranges.map(({ partition, earliest, end }) => [
+        partition,
+        end - earliest > count ? end - BigInt(count) : earliest,
+      ]),
+    );
+    const found: IncomingRecord[] = [];
     const all = Promise.withResolvers<void>();
     const reading = this.#driver.read(this.#clusterOf(region), {
       topics: [topic],
       nextOffset: (_topic, partition) => next.get(partition) ?? 0n,
-      onRecords: async (_topic, partition, [first]) => {
-        if (first === undefined || found.has(partition)) return;
-        const { value, proof, offset } = first;
-        found.set(partition, { origin, shard: partition, value, proof, offset: String(offset) });
-        if (found.size === count) all.resolve();
+      onRecords: async (_topic, partition, records) => {
+        for (const { value, proof, offset } of records) {
+          const end = unread.get(partition);
+          if (end === undefined) break;
+          found.push({ origin, shard: partition, value, proof, offset: String(offset) });
+          if (offset >= end - 1n) unread.delete(partition);
+        }
+        if (unread.size === 0) all.resolve();
       },
       onEnd: () => undefined,
       onFailure: all.reject,
@@ -183,7 +201,7 @@ export class KafkaTransport implements Transport {
       // Not awaited: a cluster that does not respond also delays this.
       reading.then((reader) => reader.close()).catch(() => undefined);
     }
-    return [...found.values()];
+    return found;
   }
 
   isConnected(): boolean {

@@ -76,7 +76,7 @@ export interface Transport {
    */
   lastOwnRecords(cluster: string): Promise<readonly IncomingRecord[]>;
 
-  /** The last record of this region's control topic in the local cluster. @throws TransportUnavailable */
+  /** The last record of the control topic in the local cluster, without heartbeats of other regions. @throws TransportUnavailable */
   lastControlRecord(): Promise<IncomingRecord | undefined>;
 
   /** True if the local cluster responds at the moment. */

@@ -1,7 +1,6 @@
-import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import { clusterOf, groupPrefixOf, type KafkaSettings } from '../settings.js';
-import { asBuffer, type FetchedRecord, type TopicShape } from '../driver.js';
+import type { TopicShape } from '../driver.js';
 import { messageOf } from '../error-message.js';
 import {
   AdminClient,
@@ -10,6 +9,7 @@ import {
   type ClusterMetadata,
   type TopicMetadata,
 } from '../platformatic/admin-client.js';
+import { senderOf, type Sender } from '../sender-of.js';
 import { controlTopicOf, eventTopicShape, PartitionMismatch, topicsIn } from '../topics.js';
 import { connectionFinding } from './connection-finding.js';
 import { problemOf, type Finding } from './finding.js';
@@ -261,12 +261,6 @@ async function checkTraffic(
   ];
 }
 
-/** The region that has written a heartbeat. Its signature is not verified: a forged one causes only a report. */
-interface Sender {
-  readonly region: string;
-  readonly shardCount: number | undefined;
-}
-
 /** More than one, because two regions may take turns. */
 const heartbeatsRead = 8;
 
@@ -286,17 +280,6 @@ async function readHeartbeats(
   const { records, throttleMillis } = await admin.lastRecords(topic, leader, heartbeatsRead);
   const senders = records?.flatMap(senderOf).filter(({ region }) => Object.hasOwn(settings.brokers, region));
   return { senders, throttleMillis };
-}
-
-function senderOf({ value }: FetchedRecord): readonly Sender[] {
-  try {
-    const { region, shardCount } = parseJson(asBuffer(value).toString()) as Record<string, unknown>;
-    return typeof region === 'string'
-      ? [{ region, shardCount: typeof shardCount === 'number' ? shardCount : undefined }]
-      : [];
-  } catch {
-    return [];
-  }
 }
 
 /** A region writes its heartbeats only to the cluster that it reads. */
