@@ -8,7 +8,7 @@ import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
 import type { Admission, AdmittedRequest, RequestClass } from '@atoll/engine/writes/admission.js';
 import { addressOfPeer, type AuthenticationFailures } from '../operations/authentication-failures.js';
 import type { BearerTokens, Caller } from '../operations/bearer-tokens.js';
-import { checkAddressee, type Addressee } from '../operations/check-addressee.js';
+import { checkAddressee, type Addressee } from '../operations/request-context.js';
 import { grpcStatusOf } from './error-status.js';
 import { methodRoles, type ClientRole } from './methods.js';
 

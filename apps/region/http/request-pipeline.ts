@@ -5,7 +5,7 @@ import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
 import type { Admission, RequestClass } from '@atoll/engine/writes/admission.js';
 import type { AuthenticationFailures } from '../operations/authentication-failures.js';
 import type { BearerTokens } from '../operations/bearer-tokens.js';
-import { checkAddressee, type Addressee } from '../operations/check-addressee.js';
+import { checkAddressee, type Addressee } from '../operations/request-context.js';
 import { parseJsonBody } from '../operations/parse-json-body.js';
 import { routeNotFound, type ErrorResponseFilter } from './pipeline/error-response.filter.js';
 import { onClose } from './pipeline/on-close.js';
