@@ -1,0 +1,147 @@
+import { randomBytes } from 'node:crypto';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { buildProgram } from '@atoll/cli/program.js';
+import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
+import type { CheckResult } from '@atoll/region/checks/check-deployment.js';
+import { readSettings } from '@atoll/region/config/read-settings.js';
+import { startRegion, type RunningRegion } from '@atoll/region/start-region.js';
+import { CertificateAuthority } from '../api/certificate-authority.js';
+import { freePort } from '../api/free-port.js';
+import { build } from '../build.js';
+import { compiledModule } from '../paths.js';
+import type {} from './global-setup.js';
+import { execute, OwnDatabase } from './own-database.js';
+
+const buildMillisMax = 300_000;
+const regions = ['us', 'eu'] as const;
+type Name = (typeof regions)[number];
+
+let folder: string;
+const databases = new Map<Name, OwnDatabase>();
+const files = new Map<Name, Readonly<Record<string, unknown>>>();
+const running: RunningRegion[] = [];
+
+/** The certificate of us expires in three days. */
+beforeAll(async () => {
+  await build();
+  folder = await mkdtemp(join(tmpdir(), 'atoll-doctor-'));
+  const stack = inject('devStack');
+  const [authority, keys] = [await CertificateAuthority.create(), createRegionKeys(regions)];
+  const grpc = { us: `127.0.0.1:${await freePort()}`, eu: `127.0.0.1:${await freePort()}` };
+  const brokersOf = (region: Name) => stack.regions.find((one) => one.region === region)?.kafkaBrokers;
+  const system = `doctor-${randomBytes(4).toString('hex')}`;
+  for (const region of regions) {
+    const database = await OwnDatabase.create(stack, region);
+    databases.set(region, database);
+    const pems = await authority.issue(region, region === 'us' ? 3 : 90);
+    for (const [name, text] of Object.entries(pems))
+      await writeFile(join(folder, `${region}-${name}.pem`), text);
+    const variables = keyEnvironment(region, keys);
+    files.set(region, {
+      system,
+      region,
+      shards: 2,
+      postgresUrl: database.url,
+      kafka: { us: brokersOf('us'), eu: brokersOf('eu') },
+      peers: region === 'us' ? { eu: grpc.eu } : { us: grpc.us },
+      http: '127.0.0.1:0',
+      grpc: grpc[region],
+      tls: { cert: `${region}-cert.pem`, key: `${region}-key.pem`, ca: `${region}-ca.pem` },
+      config: compiledModule('api/declaration.js'),
+      peerKeys: variables.ATOLL_PEER_KEYS,
+      signingKey: variables.ATOLL_SIGNING_KEY,
+      publicKeys: variables.ATOLL_PUBLIC_KEYS,
+    });
+  }
+}, buildMillisMax);
+
+afterAll(async () => {
+  await Promise.all(running.map((region) => region.stop()));
+  for (const database of databases.values()) await database.drop();
+  await rm(folder, { recursive: true });
+});
+
+async function fileOf(region: Name, changes = {}): Promise<string> {
+  const file = join(folder, `${randomBytes(4).toString('hex')}.yaml`);
+  await writeFile(file, JSON.stringify({ ...files.get(region), ...changes }));
+  return file;
+}
+
+async function doctor(
+  file: string,
+  form = 'json',
+): Promise<{ readonly code: number; readonly printed: string }> {
+  let [code, printed] = [-1, ''];
+  const print = (text: string): void => void (printed += text);
+  await buildProgram({
+    streams: { out: print, err: print },
+    signalExitCode: () => undefined,
+    onExit: (exitCode) => (code = exitCode),
+  }).parseAsync(['--output', form, 'doctor', '--settings', file], { from: 'user' });
+  return { code, printed };
+}
+
+const checksOf = ({ printed }: { readonly printed: string }): readonly CheckResult[] =>
+  JSON.parse(printed).checks;
+
+it('passes a deployment before its first start, and creates nothing', async () => {
+  const report = await doctor(await fileOf('eu'));
+  expect(
+    checksOf(report).map(({ name, result }) => `${name}: ${result}`),
+    report.printed,
+  ).toEqual([
+    'settings: ok',
+    'entity types: ok',
+    'certificates: ok',
+    'Postgres: ok',
+    'Kafka of us: ok',
+    'Kafka of eu: ok',
+    'region us: warning',
+    'clock: ok',
+  ]);
+  expect(report.code).toBe(0);
+  expect(await execute(databases.get('eu')!.url, `select from pg_namespace where nspname ~ 'atoll'`)).toEqual(
+    [],
+  );
+});
+
+it('names all faults at once with their remedies, and shows no password', async () => {
+  const closed = `127.0.0.1:${await freePort()}`;
+  const postgresUrl = databases.get('us')!.url.replace('@', 'wrong@');
+  const kafka = { ...(files.get('us')?.kafka as object), eu: closed };
+  const { code, printed } = await doctor(
+    await fileOf('us', { postgresUrl, kafka, config: 'none.js' }),
+    'text',
+  );
+  expect(printed).toMatch(/^failed +entity types +.*cannot load/m);
+  expect(printed).toMatch(/^failed +Postgres +.*authentication failed.*\n +to repair it: correct the role/m);
+  expect(printed).toMatch(/^failed +Kafka of eu .*\n +to repair it: /m);
+  expect(printed).not.toContain(new URL(postgresUrl).password);
+  expect(code).toBe(1);
+});
+
+it('reports the same problems as a region that runs', async () => {
+  const logged: string[] = [];
+  const peerKeys = keyEnvironment('us', createRegionKeys(regions)).ATOLL_PEER_KEYS;
+  const [us, eu] = [await fileOf('us', { peerKeys }), await fileOf('eu')];
+  for (const file of [eu, us]) {
+    const log = (_level: string, message: string): void => void (file === us && logged.push(message));
+    running.push(await startRegion(await readSettings({}, file), log, '0.0.0'));
+  }
+  await execute(databases.get('us')!.url, 'alter table atoll.checkpoint set unlogged');
+  const report = await doctor(us);
+  const problems = checksOf(report).filter(
+    ({ name, result }) => result !== 'ok' && !name.startsWith('Kafka'),
+  );
+  expect(problems).toMatchObject([
+    { name: 'certificates', result: 'warning', found: expect.stringContaining('of this region expires') },
+    { name: 'Postgres', result: 'failed', remedy: expect.stringContaining('atoll.checkpoint set logged') },
+    { name: 'region eu', result: 'failed', remedy: expect.stringContaining('ATOLL_PEER_KEYS') },
+  ]);
+  expect(checksOf(report).at(-1)).toMatchObject({ name: 'clock', found: 'agrees with eu, Postgres' });
+  expect(report.code).toBe(1);
+  await expect.poll(() => logged).toEqual(expect.arrayContaining(problems.map(({ found }) => found)));
+});
