@@ -15,6 +15,13 @@ const shortenPauses = `{
   window.setTimeout = (work, millis, ...rest) => set(work, Math.min(millis ?? 0, ${pauseMillisMax}), ...rest);
 }`;
 
+/** Skips the test if Chromium is not installed. */
+export async function launchChromium(context: TestContext): Promise<Browser> {
+  const executablePath = await requiredProgram(context, 'chromium');
+  // Its sandbox does not work for root.
+  return chromium.launch({ executablePath, chromiumSandbox: false, args: ['--disable-gpu'] });
+}
+
 /** Opens pages of the console in Chromium, and collects their errors. */
 export class ConsoleBrowser {
   private browser: Browser | undefined;
@@ -23,10 +30,7 @@ export class ConsoleBrowser {
 
   /** The page is closed at the end of the test. */
   async open(context: TestContext): Promise<Page> {
-    const executablePath = await requiredProgram(context, 'chromium');
-    // Its sandbox does not work for root.
-    const options = { executablePath, chromiumSandbox: false, args: ['--disable-gpu'] };
-    this.browser ??= await chromium.launch(options);
+    this.browser ??= await launchChromium(context);
     const page = await this.browser.newPage({ reducedMotion: 'reduce' });
     context.onTestFinished(() => page.close());
     await page.addInitScript(shortenPauses);

@@ -1,0 +1,83 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { join } from 'node:path';
+import { rolldown } from 'rolldown';
+import type { LiveRules } from '@atoll/nestjs';
+import { startPageService, type PageService } from '../../api/live/page-service.js';
+import { repositoryRoot } from '../../paths.js';
+import type declaration from './declaration.js';
+
+const rules: LiveRules<typeof declaration> = {
+  cart: {
+    read: () => true,
+    change: ({ operation }) => operation.field === 'teas' || 'Enter coupons at the checkout.',
+  },
+  note: { read: () => true, change: () => true },
+  task: { read: () => true, change: () => true, query: () => true },
+};
+
+/** The page as one file, from the built packages. */
+export async function bundlePage(): Promise<string> {
+  const input = join(repositoryRoot, 'test/integration/live/page.js');
+  const bundle = await rolldown({ input, platform: 'browser' });
+  const { output } = await bundle.generate({ format: 'iife' });
+  await bundle.close();
+  return `<!doctype html><meta charset="utf-8"><link rel="icon" href="data:,"><body><script>${output[0].code}</script>`;
+}
+
+/** A request of a page. */
+interface Exchange {
+  readonly request: IncomingMessage & { readonly body?: { readonly person: string } };
+  readonly response: ServerResponse;
+}
+
+/** The service beside one region. It serves the page, and records the requests of pages. */
+export class Site {
+  readonly syncs: Exchange[] = [];
+  readonly streams: Exchange[] = [];
+  private service: PageService | undefined;
+  private released: Promise<void> = Promise.resolve();
+
+  constructor(private readonly html: string) {}
+
+  get url(): string {
+    return this.service?.url ?? '';
+  }
+
+  get errors(): readonly string[] {
+    return this.service?.errors ?? [];
+  }
+
+  async start(nearest: string, regions: Readonly<Record<string, string>>): Promise<void> {
+    this.service = await startPageService<typeof declaration>({
+      rules,
+      nearest,
+      regions,
+      // A slow response on a busy machine must not cause a failover. A killed region refuses connections.
+      connectMillis: 30_000,
+      middleware: (request, response, next) => {
+        if (request.method === 'GET') return response.setHeader('content-type', 'text/html').end(this.html);
+        this.record({ request, response });
+        return next();
+      },
+    });
+  }
+
+  /** Changes are executed, but the responses wait until the returned function is called. */
+  holdResponses(): () => void {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.released = promise;
+    return resolve;
+  }
+
+  async close(): Promise<void> {
+    await this.service?.app.close();
+  }
+
+  private record(exchange: Exchange): void {
+    const { request, response } = exchange;
+    if (request.url !== '/live/sync') return void this.streams.push(exchange);
+    this.syncs.push(exchange);
+    const end = response.end.bind(response);
+    response.end = ((body: string) => void this.released.then(() => end(body))) as never;
+  }
+}
