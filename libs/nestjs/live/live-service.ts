@@ -1,5 +1,5 @@
 import type { AtollClient } from '@atoll/client';
-import { contextOf, type Clock, type SyncResponse } from '@atoll/client/internal';
+import { contextOf, type SyncResponse } from '@atoll/client/internal';
 import { EntitySync } from './entity-sync.js';
 import type { LiveContext } from './live-context.js';
 import { LiveError } from './live-error.js';
@@ -14,8 +14,6 @@ const streamsPerPersonMax = 16;
 interface LiveServiceOptions extends Pick<LiveContext, 'report'> {
   /** An `AtollClient` of any declaration. */
   readonly atoll: object;
-  /** Default: that of the client. */
-  readonly clock?: Clock;
 }
 
 /** Answers the requests of pages, without HTTP. A process has one. It stores nothing, so any process can answer any request. */
@@ -25,9 +23,9 @@ export class LiveService {
   private readonly streams = new Map<string, Set<WatchStream>>();
   private isClosed = false;
 
-  constructor({ atoll, report, ...options }: LiveServiceOptions) {
+  constructor({ atoll, report }: LiveServiceOptions) {
     const { failover, feeds } = contextOf(atoll);
-    const { clock = failover.clock } = options;
+    const { clock } = failover;
     this.context = { atoll: atoll as AtollClient, failover, facts: new RegionFacts(clock), clock, report };
     this.types = new WatchedTypes(feeds);
   }

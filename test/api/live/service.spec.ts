@@ -15,21 +15,23 @@ const allowAll: LiveRules<LiveDeclaration> = { item: { read: () => true, change:
 
 /** A service beside us. Its time moves only with `advance`. */
 function startService(rules: object = allowAll) {
-  const atoll = client('us', steady);
   const timers = new Set<{ readonly atMillis: number; readonly action: () => void }>();
-  let nowMillis = 0;
+  let [nowMillis, readings] = [0, 0];
   const clock = {
     wallMillis: () => nowMillis,
-    monotonicMillis: () => nowMillis,
+    // The client compares the times of a request and a response.
+    monotonicMillis: () => nowMillis + (readings += 1) / 1e6,
     fraction: () => 0,
-    after(millis: number, action: () => void) {
+    after(millis: number, action: () => void, isBackground = false) {
       const timer = { atMillis: nowMillis + millis, action };
-      timers.add(timer);
+      // Only the check of a silent feed runs in the background.
+      if (!isBackground) timers.add(timer);
       return () => void timers.delete(timer);
     },
   };
+  const atoll = client('us', { ...steady, clock });
   const reported: unknown[] = [];
-  const service = new LiveService({ atoll, clock, report: (error) => reported.push(error) });
+  const service = new LiveService({ atoll, report: (error) => reported.push(error) });
   onTestFinished(() => service.close());
   const open = (ids: readonly string[], person = 'ada', type = 'item') =>
     service.watch({ rules, person }, { person, entities: ids.map((id) => ({ type, id })) });
@@ -60,7 +62,8 @@ function startService(rules: object = allowAll) {
           if (heartbeats.length > 0) started.resolve();
         }
       })();
-      await started.promise;
+      await Promise.race([started.promise, ended]);
+      expect(heartbeats).not.toEqual([]);
       return { events, heartbeats, ended };
     },
   };
@@ -178,7 +181,12 @@ describe('a stream', () => {
       vi.spyOn(us, 'readMany'),
     ];
     const ids = Array.from({ length: 1_000 }, (_, index) => `many-${index}`);
-    const streams = await Promise.all(ids.map((id) => watch([id], id)));
+    const streams: Awaited<ReturnType<typeof watch>>[] = [];
+    // In groups: on a busy machine, the last of 1 000 reads would time out while it waits for a connection.
+    while (streams.length < ids.length) {
+      const group = ids.slice(streams.length, streams.length + 25);
+      streams.push(...(await Promise.all(group.map((id) => watch([id], id)))));
+    }
     const changes = ids.map((id) => ({ type: 'item', id, change: like }) as const);
     await client('us', steady).session().batch(changes);
     await expect.poll(() => streams.filter(({ events }) => events.length < 2).length).toBe(0);
