@@ -62,4 +62,8 @@ if (parameters.has('note')) {
   });
   // The editor has elements only for the visible part of its text.
   window.editorText = () => editor.state.doc.toString();
+  window.focusEnd = () => {
+    editor.dispatch({ selection: { anchor: editor.state.doc.length } });
+    editor.focus();
+  };
 }

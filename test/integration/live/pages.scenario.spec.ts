@@ -179,8 +179,7 @@ describe('pages in two regions', () => {
     const upper = lower.toUpperCase();
     const textOf = (page: Page) => page.evaluate<string>('editorText()');
     const type = async (page: Page, text: string): Promise<void> => {
-      await page.evaluate(`document.querySelector('[role=textbox]').focus()`);
-      await page.keyboard.press('Control+End');
+      await page.evaluate('focusEnd()');
       await page.keyboard.type(text);
     };
     const typeBoth = (from: number, to: number) =>
