@@ -43,11 +43,11 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 | exit code | meaning |
 | --- | --- |
 | ${exitCodes.ok} | success |
-| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`import\`: [lines were rejected](import-export.md). For \`undo\`: [something was skipped or left](past.md#undo). For \`status\`: the regions have [forked](../runbooks/atoll-fork.md) |
+| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`import\`: [lines were rejected](import-export.md). For \`undo\`: [something was skipped or left](past.md#undo). For \`status\`: the regions have [forked](../runbooks/atoll-fork.md), or one that serves reports a problem |
 | ${exitCodes.usage} | wrong arguments |
-| ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond |
+| ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond. For \`status\`: also if a region or one of its processes does not serve |
 | ${exitCodes.refused} | refused: a precondition does not hold |
-| ${exitCodes.notConverged} | not complete yet: repeat the command later. For \`status\`: an [unfinished operation](../runbooks/unfinished-operation.md) does harm |
+| ${exitCodes.notConverged} | not complete yet: repeat the command later. For \`status\`: an [unfinished operation](../runbooks/unfinished-operation.md) does harm, or a region still joins or starts |
 
 \`handover\`, \`region\`, \`type move\` and \`escrow\` change how the regions work together. Without \`--apply\` they only show what would change.
 

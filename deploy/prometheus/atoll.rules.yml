@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} does not respond'
           runbook: docs/runbooks/atoll-down.md
+      - alert: AtollNotReady
+        expr: atoll_ready == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} of {{ $labels.job }} runs, and serves no requests'
+          runbook: docs/runbooks/atoll-not-ready.md
       - alert: AtollNoLeader
         expr: sum by (job) (atoll_strong_shards{leader="none"}) > 0
         for: 1m

@@ -63,14 +63,50 @@ const unfinishedOperation = z.strictObject({
 });
 export type UnfinishedOperationResponse = z.output<typeof unfinishedOperation>;
 
+const eventCount = (description: string) =>
+  z
+    .number()
+    .int()
+    .nullable()
+    .meta({ description: `${description}. null: unknown` });
+
+const isolated = z.boolean().nullable().meta({
+  description:
+    'True while a process cannot read the local Kafka cluster; null while the region does not replicate, or a process has just started and still connects',
+});
+const pending = eventCount('Events of the whole region that wait for another event');
+const quarantined = eventCount('Events of the whole region that wait for an operator');
+
 export const topology = z
   .strictObject({
     region: z.string(),
     actor: z.string(),
-    process: z.string(),
+    process: z.string().meta({ description: 'The process that responds' }),
     members: z.array(z.string()),
     shards: z.number().int(),
-    owned: z.array(z.number().int()),
+    owned: z.array(z.number().int()).meta({ description: 'Shards of the process that responds' }),
+    servedShards: z.number().int().meta({
+      description:
+        'Shards whose owner responds, in all processes. Unless these are all, counts of events are unknown',
+    }),
+    processes: z
+      .array(
+        z.strictObject({
+          id: z.string(),
+          address: z.string(),
+          state: z.enum(['running', 'silent', 'lost']).meta({
+            description:
+              '`silent`: it renews its leases, and does not respond at its address; `lost`: it has ended without a stop in the last hour, and no process has started since',
+          }),
+          owned: z.array(z.number().int()),
+          problem: z
+            .string()
+            .nullable()
+            .meta({ description: 'Why it stores no writes, or does not respond' }),
+        }),
+      )
+      .nullable()
+      .meta({ description: 'null while the region does not replicate, or its database does not respond' }),
     ready: z.boolean(),
     problem: z.string().nullable().meta({ description: 'Why the process is not ready; null if it is' }),
     state: z.enum(regionStates).meta({
@@ -81,7 +117,7 @@ export const topology = z
     waitsFor: z
       .array(z.string())
       .meta({ description: 'The regions for which a checking or joining region waits' }),
-    isolated: z.boolean().meta({ description: 'True while the local Kafka cluster cannot be read' }),
+    isolated,
     clock: z
       .strictObject({
         isTrusted: z.boolean(),
@@ -89,10 +125,10 @@ export const topology = z
       })
       .meta({
         description:
-          'Wall clock of the process. While it is not trusted, the process accepts no writes. `disagreements` lists the clocks (`postgres`, or a region) that it differs from, and by how many milliseconds it is at least ahead (negative: behind).',
+          'Wall clock of the process, or of another one of the region if that is not trusted. While it is not trusted, that process accepts no writes. `disagreements` lists the clocks (`postgres`, or a region) that it differs from, and by how many milliseconds it is at least ahead (negative: behind).',
       }),
-    pending: z.number().int(),
-    quarantined: z.number().int(),
+    pending,
+    quarantined,
     forks: z
       .array(
         z.strictObject({
@@ -115,7 +151,7 @@ export const topology = z
       )
       .meta({
         description:
-          'Streams of other regions of which this process stores nothing more: another event with the same number is stored already (`fork`), the event cannot be stored or applied (`refused`), or nothing of it can be read (`unreadable`)',
+          'Streams of other regions of which this region stores nothing more: another event with the same number is stored already (`fork`), the event cannot be stored or applied (`refused`), or nothing of it can be read (`unreadable`)',
       }),
     problems: z
       .array(
@@ -172,18 +208,22 @@ export const links = z
         region: z.string(),
         removed: z.boolean().meta({
           description:
-            'True if an operator has removed the other region in a shard of this process, which then ignores its heartbeats',
+            'True if an operator has removed the other region in a shard of this one, which then ignores its heartbeats',
         }),
         lastHeartbeatMillisAgo: z.number().nullable(),
+        failure: z.string().nullable().meta({
+          description:
+            'Why the last call to the other region failed, such as a certificate; null if it succeeded',
+        }),
         blockedStreams: z.number().int().meta({
           description:
             'Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. `stoppedStreams` of the topology names them',
         }),
-        behindHere: z.number().int().meta({
-          description: 'Events that the other region stores and this one does not, by the last heartbeat',
-        }),
-        behindThere: z.number().int(),
-        publishBacklog: z.number().int(),
+        behindHere: eventCount(
+          'Events that the other region stores and this one does not, by recent heartbeats',
+        ),
+        behindThere: eventCount('Events of this region that the other one has not confirmed'),
+        publishBacklog: eventCount('Events that the Kafka cluster of the other region has not acknowledged'),
         incompatibleTypes: z.array(z.string()).meta({
           description: 'Types and fields that the two regions declare differently, as `cart` or `cart.note`',
         }),
@@ -407,9 +447,9 @@ export const slo = z
     region: z.string(),
     process: z.string(),
     ready: z.boolean(),
-    isolated: z.boolean(),
-    pending: z.number().int(),
-    quarantined: z.number().int(),
+    isolated,
+    pending,
+    quarantined,
     lagMillis: z.array(quantiles.extend({ from: z.string(), to: z.string() })).meta({
       description:
         'Per link, since the process started. Values are upper bounds of histogram buckets; null beyond the last bucket',

@@ -98,7 +98,8 @@ export function connectHttp(
           code !== 'ECONNREFUSED' &&
           code !== 'ENOTFOUND' &&
           code !== 'EHOSTUNREACH';
-        const { message } = call.signal?.aborted === true ? (call.signal.reason as Error) : error;
+        const message =
+          call.signal?.aborted === true ? (call.signal.reason as Error).message : describeFailure(error);
         reject(new NoResponse(`${name}: ${message}`, wasSent, { cause: error }));
       };
       const timer = setTimeout(
@@ -157,6 +158,26 @@ function checkSender(
     region,
     errors: [],
   });
+}
+
+/** The usual reasons of a failed connection, by the code of Node. */
+const causes: readonly (readonly [code: RegExp, cause: string])[] = [
+  [/^ECONNREFUSED$/, 'nothing listens at this address'],
+  [/^(ENOTFOUND|EAI_AGAIN)$/, 'the host name is unknown'],
+  [/^ERR_TLS_CERT_ALTNAME_INVALID$/, 'its certificate is for another host name'],
+  [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)$/, 'its certificate is not valid at this time'],
+  [
+    /SELF_SIGNED|^UNABLE_TO_/,
+    'its certificate is not trusted; name the file of its authority in NODE_EXTRA_CA_CERTS',
+  ],
+  [/^(EPROTO|ERR_SSL_WRONG_VERSION_NUMBER)$/, 'TLS failed; if the region has no TLS, use http://'],
+];
+
+function describeFailure(error: NodeJS.ErrnoException): string {
+  // The error for a name with several addresses has no message of its own.
+  const { message } = error instanceof AggregateError ? (error.errors[0] as Error) : error;
+  const [, cause] = causes.find(([code]) => code.test(error.code ?? '')) ?? [];
+  return cause === undefined ? message : `${message.trim()}: ${cause}`;
 }
 
 /** The code that a region gives for an invalid value of the header; `invalid_request` for all others. */

@@ -274,6 +274,7 @@ export class MemoryEventLog implements EventLog {
   async unapplied(query: {
     readonly shard?: number;
     readonly entity?: EntityRef;
+    readonly isQuarantined?: true;
     readonly limit: number;
   }): Promise<readonly (UnappliedRow & { readonly shard: number })[]> {
     const { shard: only, entity } = query;
@@ -281,6 +282,7 @@ export class MemoryEventLog implements EventLog {
       .flatMap((table, shard) => unappliedOf(table).map((row) => ({ ...row, shard })))
       .filter((row) => only === undefined || row.shard === only)
       .filter((row) => entity === undefined || entityKey(row.entity) === entityKey(entity))
+      .filter((row) => !query.isQuarantined || row.state === 'quarantined')
       .slice(0, query.limit);
   }
 

@@ -50,6 +50,12 @@ function checkHealth(): Promise<unknown> {
   }).finally(() => client.close());
 }
 
+it('a client names the cause if it does not trust the certificate', async () => {
+  const client = createRegionClient({ region: 'us', url: base });
+  await expect(client.types()).rejects.toThrow(/certificate is not trusted; .* NODE_EXTRA_CA_CERTS/);
+  client.close();
+});
+
 describe('HTTP and gRPC over TLS', () => {
   it('serve clients without a certificate', async () => {
     expect(base).toMatch(/^https:/);

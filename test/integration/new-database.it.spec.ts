@@ -96,15 +96,30 @@ it.concurrent(
   async (context) => {
     const [ca, uk] = systems[1];
     const stack = await startSideStack(context, [ca, uk]);
-    const { suite, at, addView, views, health, loseDatabase } = await startRegions(context, stack, [ca, uk]);
+    const { suite, atoll, at, addView, views, health, loseDatabase } = await startRegions(context, stack, [
+      ca,
+      uk,
+    ]);
+    const readView = (settings = '') =>
+      execute(suite.databaseUrl(ca), `${settings}; select from atoll_data.cart`);
     await addView(ca);
     await until(async () => (await views(uk)) === 1);
+    await at(uk).change(
+      { type: 'cart', id: '2' },
+      { operations: [{ field: 'views', op: 'increment', by: 1 }] },
+      { mutationId: newMutationId(uk) },
+    );
 
     await loseDatabase(ca);
     await expect(views(ca)).rejects.toMatchObject({ code: 'database_replaced' });
     expect((await health(ca)).detail).toContain(`atoll region join ${ca}`);
     expect((await readTopology(at(ca))).problem).toContain(`atoll region join ${ca}`);
     expect(await views(uk)).toBe(1);
+    const { code, out } = await atoll('status');
+    expect(code).toBe(3);
+    expect(out).toMatch(new RegExp(`^${ca} +stopped +\\S+ +\\? +0 of \\d+ +\\? +\\?$`, 'm'));
+    expect(out).toMatch(new RegExp(`^${uk} +${ca} +\\d+ +[1-9]`, 'm'));
+    await expect(readView()).rejects.toThrow(`the data may be old: region ${ca} has`);
 
     const plan = await joinRegion(at(ca), { dryRun: true });
     expect(plan).toMatchObject({ state: 'stopped', applied: false, missingEvents: 1, eventsOnlyHere: 0 });
@@ -112,6 +127,7 @@ it.concurrent(
     expect(await joinRegion(at(ca), { dryRun: false })).toMatchObject({ applied: false });
     await suite.ready(ca);
     expect(await views(ca)).toBe(1);
+    await vi.waitFor(() => readView("set atoll.max_staleness = '1 minute'"), patient.millisMax);
     await addView(ca);
     await until(async () => (await views(uk)) === 2);
   },

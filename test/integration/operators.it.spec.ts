@@ -167,6 +167,8 @@ describe.concurrent('the alert rules', () => {
       [`atoll_acks_millis_count{${labels}}`]: '0+60x60',
       [`atoll_acks_incomplete_total{${labels}}`]: rare,
       [`atoll_reads_refused_total{${labels},level="quorum",code="no_majority"}`]: rare,
+      [`atoll_ready{${labels}}`]: isHealthy ? '1x60' : '0x60',
+      [`atoll_deployment_problems{${labels},subject="Postgres",severity="error"}`]: gauge,
       [`atoll_isolated{${labels}}`]: gauge,
       [`atoll_clock_out_of_bounds{${labels}}`]: gauge,
       [`atoll_quarantined_events{${labels}}`]: gauge,

@@ -125,7 +125,7 @@ describe.concurrent('the program of a region', () => {
     expect(await started.exited).toBe(0);
     expect(started.output.out.trim().split('\n')).toHaveLength(1);
     for (const line of started.output.err.trim().split('\n'))
-      expect(JSON.parse(line)).toMatchObject({ region: 'us', level: expect.any(String) });
+      expect(JSON.parse(line)).toMatchObject({ region: 'us', level: 'info' });
   });
 
   it('gives its heap half of the memory that the setting names', async ({ start }) => {

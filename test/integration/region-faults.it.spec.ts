@@ -3,6 +3,7 @@ import type { FieldOperation } from '@atoll/api/types.js';
 import {
   awaitConvergence,
   handOver,
+  readLinks,
   readTopology,
   removeRegion,
   revokeEscrow,
@@ -114,6 +115,11 @@ it('is not ready while its database stores nothing, and names the error of Postg
   await expect.poll(readiness).toEqual([503, expect.stringContaining('No space left on device')]);
   expect((await readTopology(at('ap'))).problem).toContain('No space left on device');
   await vi.waitFor(() => expect(write()).rejects.toMatchObject({ code: 'unavailable' }), patient);
+  await change('us', 'cart', { field: 'coupon', op: 'set', value: 'not stored in ap' });
+  await vi.waitFor(async () => {
+    const link = (await readLinks(at('ap'))).find(({ region }) => region === 'us');
+    expect(link?.behindHere).toBeGreaterThan(0);
+  }, patient);
   await execute(url, 'drop trigger full_disk on atoll.event');
   await suite.ready('ap');
   await change('ap', 'cart', { field: 'coupon', op: 'set', value: 'after' });

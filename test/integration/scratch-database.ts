@@ -29,7 +29,12 @@ export class ScratchDatabase {
   static async create(): Promise<ScratchDatabase> {
     const stack = inject('devStack');
     const created = new ScratchDatabase(await OwnDatabase.create(stack, stack.regions[0]?.region ?? ''));
-    await Promise.all([created.sql.connect(), created.superuser.connect()]);
+    await created.superuser.connect();
+    // No process of a region runs with this database, so its SQL views would refuse readers.
+    await created.superuser.query(
+      `alter database ${created.superuser.database} set atoll.max_staleness = 'any'`,
+    );
+    await created.sql.connect();
     return created;
   }
 

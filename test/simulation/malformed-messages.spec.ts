@@ -188,7 +188,10 @@ const refusal = new OperatingError('too_large', 'x', {
   fields: [{ path: '/x', code: 'too_large', detail: 'x' }],
 });
 const partOutcome = { dot, seen: vector, changed: true };
-const responses: { readonly [Kind in Response['kind']]: Extract<Response, { readonly kind: Kind }> } = {
+/** Only processes of one region send a `report`. */
+const responses: {
+  readonly [Kind in Exclude<Response['kind'], 'report'>]: Extract<Response, { readonly kind: Kind }>;
+} = {
   promised: { kind: 'promised', granted: false, promised: epoch, position, stored: vector, actor: 'eu~1' },
   prevoted: { kind: 'prevoted', granted: false, promised: epoch },
   confirmed: { kind: 'confirmed', promised: epoch, actor: 'eu~1' },

@@ -91,8 +91,8 @@ describe('atoll status', () => {
       expect(result.code).toBe(0);
       return result;
     }, apiServerStartMillisMax);
-    expect(out).toMatch(/^region +state +actor +shards owned +pending +quarantined$/m);
-    expect(out).toMatch(/^us +ready +us~1 +4 of 4 +0 +0$/m);
+    expect(out).toMatch(/^region +state +actor +processes +shards served +pending +quarantined$/m);
+    expect(out).toMatch(/^us +ready +us~1 +1 +4 of 4 +0 +0$/m);
     const [us, eu] = JSON.parse((await atoll(['--output', 'json', 'status'])).out) as object[];
     expect(us).toMatchObject({ region: 'us', up: true, topology: { shards: 4 }, links: [{ region: 'eu' }] });
     expect(eu).toMatchObject({ region: 'eu', strong: { number: 1 } });
@@ -108,9 +108,9 @@ describe('atoll status', () => {
         expect(code).toBe(3);
         expect(out).toMatch(/^us +ready, cut off from eu /m);
         expect(out).toMatch(/^eu +ready, cut off from us /m);
-        expect(out).toMatch(/^us +eu +(9|\d\d) +0 /m);
+        expect(out).toMatch(/^us +eu +(9|\d\d) +(9|\d\d) /m);
         // Elections create a few events in both regions.
-        expect(out).toMatch(/^eu +us +[0-8] +0 /m);
+        expect(out).toMatch(/^eu +us +[0-8] +[0-8] /m);
       },
       { timeout: apiServerStartMillisMax },
     );
@@ -131,7 +131,35 @@ describe('atoll status', () => {
     expect(code).toBe(3);
     expect(out).toMatch(/^us +ready/m);
     expect(out).toMatch(/^mars +unreachable$/m);
+    expect(out).toMatch(/^mars is unreachable: .*ECONNREFUSED.*nothing listens/m);
   });
+
+  it('shows the other regions while one refuses the token, and ends with 4', async () => {
+    const refusal = new OperatingError('unauthenticated', 'The token is not valid.');
+    const links = vi.spyOn(apiServers.at('eu').api, 'links').mockRejectedValue(refusal);
+    const { code, out } = await atoll(['status']);
+    links.mockRestore();
+    expect(code).toBe(4);
+    expect(out).toMatch(/^us +ready[^]*^eu +refused$[^]*^eu refuses the request: .*token is not valid/m);
+  });
+
+  it('shows a problem of the deployment with its remedy, and ends with 1 unless it is a warning', async () => {
+    const { telemetry } = apiServers.at('eu');
+    for (const [severity, expected] of [
+      ['error', 1],
+      ['warning', 0],
+    ] as const) {
+      telemetry.report('test', [
+        { subject: 'Postgres', severity, problem: 'it is old', remedy: 'upgrade it' },
+      ]);
+      await vi.waitFor(async () => {
+        const { code, out } = await atoll(['status']);
+        expect(out).toContain(`${severity}: eu reports for Postgres: it is old: upgrade it`);
+        expect(code).toBe(expected);
+      }, apiServerStartMillisMax);
+    }
+    telemetry.report('test', []);
+  }, 60_000);
 });
 
 it('atoll change names the mutation id to repeat a write with, if its outcome is unknown', async () => {

@@ -1,21 +1,32 @@
 import type { Command } from 'commander';
-import { NoResponse, RequestRefused } from '@atoll/client';
+import { AtollError, NoResponse, RequestRefused } from '@atoll/client';
 import {
   deploymentProblemOf,
+  describeProcesses,
+  describeState,
+  eventsNotReceived,
   incompatibilitiesOf,
+  isConnecting,
   isCutOff,
+  isReplicating,
+  problemsOf,
+  processProblemsOf,
   readLinks,
   readMembers,
+  readShards,
   readTopology,
   unfinishedOperations,
+  warningsOf,
   withSettingsCompared,
+  type HealthProblem,
   type LinkInfo,
   type RegionClient,
+  type ShardInfo,
   type StrongMembers,
   type Topology,
   type UnfinishedOperation,
 } from '@atoll/client/admin';
-import { exitCodes } from '../terminal/exit.js';
+import { exitCodeOf, exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';
 import { describeMembership } from './region.js';
 import { addEndpointOptions, connectRegions, type EndpointFlags } from './endpoints.js';
@@ -43,16 +54,7 @@ export function addStatusCommand(program: Command, invocation: Invocation): void
           const asText = (): void => show(answers, output);
           if (flags.watch !== true) {
             output.answer(answers, asText);
-            if (answers.some(hasForked)) return exitCodes.failedCheck;
-            const areConnected = answers.every(
-              (answer) => answer.up && !isDown(answer) && answer.cutOffFrom.length === 0,
-            );
-            if (!areConnected) return exitCodes.unreachable;
-            const problems = topologiesOf(answers).flatMap((topology) => topology.problems);
-            if (problems.some(({ severity }) => severity === 'error')) return exitCodes.failedCheck;
-            return operationsOf(answers).some(({ harmful }) => harmful)
-              ? exitCodes.notConverged
-              : exitCodes.ok;
+            return exitCodeFor(answers);
           }
           output.each(answers, asText);
           await pause(output, watchIntervalMillis);
@@ -69,11 +71,16 @@ interface RunningStatus {
   readonly links: readonly LinkInfo[];
   /** `undefined` while the database of the region does not respond. */
   readonly strong: StrongMembers | undefined;
+  /** `undefined` likewise. */
+  readonly shards: readonly ShardInfo[] | undefined;
 }
 interface DownStatus {
   readonly region: string;
   readonly up: false;
+  /** `refused`: it responds with an error, for example to a wrong token. */
+  readonly state: 'unreachable' | 'refused';
   readonly error: string;
+  readonly exitCode: number;
 }
 type RegionStatus =
   | DownStatus
@@ -81,6 +88,24 @@ type RegionStatus =
       /** Regions that respond, but exchange no heartbeats with this one, in at least one direction. */
       readonly cutOffFrom: readonly string[];
     });
+
+/** 0 only if everything is known, and works. Warnings do not count. */
+function exitCodeFor(answers: readonly RegionStatus[]): number {
+  if (answers.some(hasForked)) return exitCodes.failedCheck;
+  const running = answers.filter((answer) => answer.up);
+  const failed = answers.find((answer) => !answer.up);
+  if (failed) return failed.exitCode;
+  if (running.some((answer) => isDown(answer) || answer.cutOffFrom.length > 0)) return exitCodes.unreachable;
+  const isUnfinished =
+    operationsOf(answers).some(({ harmful }) => harmful) ||
+    running.some(({ topology }) => topology.state === 'joining');
+  if (isUnfinished) return exitCodes.notConverged;
+  if (running.some(({ topology }) => !topology.ready || processProblemsOf(topology).length > 0))
+    return exitCodes.unreachable;
+  if (running.some(({ topology }) => isConnecting(topology))) return exitCodes.notConverged;
+  const hasProblems = running.some(({ topology, links }) => problemsOf(topology, links).length > 0);
+  return hasProblems ? exitCodes.failedCheck : exitCodes.ok;
+}
 
 function hasForked(answer: RegionStatus): boolean {
   if (!answer.up) return false;
@@ -90,7 +115,7 @@ function hasForked(answer: RegionStatus): boolean {
 
 /** Without a database that it may use, a region sends no heartbeats. */
 function isDown(answer: RunningStatus | DownStatus): boolean {
-  return !answer.up || answer.strong === undefined || ['checking', 'stopped'].includes(answer.topology.state);
+  return !answer.up || answer.strong === undefined || !isReplicating(answer.topology);
 }
 
 function topologiesOf(answers: readonly (RunningStatus | DownStatus)[]): readonly Topology[] {
@@ -115,8 +140,8 @@ function withContacts(answers: readonly (RunningStatus | DownStatus)[]): readonl
   const down = new Set(answers.filter(isDown).map(({ region }) => region));
   const silent = new Set(
     answers.flatMap((answer) => {
-      // A process without shards receives no heartbeats.
-      if (!answer.up || answer.topology.owned.length === 0) return [];
+      // A region without shards receives no heartbeats.
+      if (!answer.up || answer.topology.servedShards === 0) return [];
       return answer.links
         .filter((link) => link.incompatibleVersion === null && isCutOff(answer.region, link, operations))
         .map((link) => pair(link, answer));
@@ -140,72 +165,101 @@ function pair(from: Named, to: Named): string {
 async function statusOf(client: RegionClient): Promise<RunningStatus | DownStatus> {
   const { region } = client;
   try {
-    const [topology, links, strong] = await Promise.all([
+    const [topology, links, strong, shards] = await Promise.all([
       readTopology(client),
       readLinks(client),
-      readMembers(client).catch((error: unknown) => {
-        if (error instanceof RequestRefused && error.code === 'unavailable') return undefined;
-        throw error;
-      }),
+      readMembers(client).catch(ignoreUnavailable),
+      readShards(client).catch(ignoreUnavailable),
     ]);
-    return { region, up: true, topology, links, strong };
+    return { region, up: true, topology, links, strong, shards };
   } catch (error) {
-    if (error instanceof NoResponse) return { region, up: false, error: error.message };
-    throw error;
+    if (!(error instanceof AtollError)) throw error;
+    const state = error instanceof NoResponse ? 'unreachable' : 'refused';
+    return { region, up: false, state, error: error.message, exitCode: exitCodeOf(error) };
   }
+}
+
+function ignoreUnavailable(error: unknown): undefined {
+  if (error instanceof RequestRefused && error.code === 'unavailable') return undefined;
+  throw error;
+}
+
+/** In place of a number that is not known. */
+const unknown = '?';
+
+function regionRow(answer: RegionStatus): readonly string[] {
+  if (!answer.up) return [answer.region, answer.state];
+  const { topology, strong, cutOffFrom } = answer;
+  const { isolated, clock, actor, servedShards, shards, processes, pending, quarantined } = topology;
+  const state = [
+    describeState(topology),
+    ...(strong === undefined && topology.state === 'serving' ? ['its database does not respond'] : []),
+    ...(isolated ? ['cannot reach its Kafka'] : []),
+    ...(isConnecting(topology) ? ['still connects to its Kafka'] : []),
+    ...(cutOffFrom.length > 0 ? [`cut off from ${cutOffFrom.join(', ')}`] : []),
+    ...(clock.isTrusted ? [] : [`refuses writes: its clock is ${describeOffset(clock.disagreements)}`]),
+  ].join(', ');
+  const counts = [pending ?? unknown, quarantined ?? unknown].map(String);
+  return [
+    answer.region,
+    state,
+    actor,
+    describeProcesses(processes) ?? unknown,
+    `${servedShards} of ${shards}`,
+    ...counts,
+  ];
+}
+
+/** What the row of a region has no room for. */
+function notesOf(answer: RegionStatus): readonly string[] {
+  if (!answer.up)
+    return [
+      `${answer.region} ${answer.state === 'refused' ? 'refuses the request' : 'is unreachable'}: ${answer.error}`,
+    ];
+  const { region, topology, links, cutOffFrom } = answer;
+  const { problem, problems, forks, stoppedStreams, indexes } = topology;
+  const sentence = ({ text, detail }: HealthProblem): string =>
+    detail === undefined ? text : `${text}: ${detail}`;
+  const building = isReplicating(topology) ? indexes.filter(({ ready }) => !ready) : [];
+  // A region that is checking waits for calls too.
+  const failed = links.filter(
+    (link) => link.failure !== null && [...cutOffFrom, ...topology.waitsFor].includes(link.region),
+  );
+  return [
+    ...(problem === null ? [] : [`${region} is not ready: ${problem}`]),
+    ...processProblemsOf(topology).map(sentence),
+    ...failed.map(({ failure }) => `${region} cannot call ${failure}`),
+    ...problems
+      .filter(({ severity }) => severity === 'error')
+      .map((one) => `error: ${sentence(deploymentProblemOf(region, one))}`),
+    ...warningsOf(topology).map((one) => `warning: ${sentence(one)}`),
+    ...forks.map(({ detail }) => `The regions have forked: ${detail}. Follow the runbook atoll-fork.`),
+    ...stoppedStreams.map(
+      ({ dot, advice }) => `${region} stores nothing more of this stream, from ${dot} on: ${advice}`,
+    ),
+    ...building.map(
+      ({ type, name, done, total }) =>
+        `${region} builds the index ${name} of ${type}: ${done} of ${total} entities`,
+    ),
+    ...links.flatMap((link) => incompatibilitiesOf(region, link).map(sentence)),
+  ];
 }
 
 function show(answers: readonly RegionStatus[], output: Output): void {
   output.table({
-    columns: ['region', 'state', 'actor', 'shards owned', 'pending', 'quarantined'],
-    rows: answers.map((answer) => {
-      if (!answer.up) return [answer.region, 'unreachable'];
-      const { isolated, clock, actor, owned, shards, pending, quarantined } = answer.topology;
-      const state = [
-        describeState(answer.topology),
-        ...(answer.strong === undefined && answer.topology.state === 'serving'
-          ? ['its database does not respond']
-          : []),
-        ...(isolated ? ['cannot reach its Kafka'] : []),
-        ...(answer.cutOffFrom.length > 0 ? [`cut off from ${answer.cutOffFrom.join(', ')}`] : []),
-        ...(clock.isTrusted ? [] : [`refuses writes: its clock is ${describeOffset(clock.disagreements)}`]),
-      ].join(', ');
-      return [
-        answer.region,
-        state,
-        actor,
-        `${owned.length} of ${shards}`,
-        String(pending),
-        String(quarantined),
-      ];
-    }),
+    columns: ['region', 'state', 'actor', 'processes', 'shards served', 'pending', 'quarantined'],
+    rows: answers.map(regionRow),
   });
-  for (const answer of answers) {
-    const problem = answer.up ? answer.topology.problem : null;
-    if (problem !== null) output.say(`\n${answer.region} is not ready: ${problem}`);
-    for (const found of answer.up ? answer.topology.problems : []) {
-      const { text, detail } = deploymentProblemOf(answer.region, found);
-      output.say(`\n${found.severity}: ${text}\n  to repair it: ${detail}`);
-    }
-    for (const { detail } of answer.up ? answer.topology.forks : [])
-      output.say(`\nThe regions have forked: ${detail}. Follow the runbook atoll-fork.`);
-    for (const { dot, advice } of answer.up ? answer.topology.stoppedStreams : [])
-      output.say(`\n${answer.region} stores nothing more of this stream, from ${dot} on: ${advice}`);
-    for (const { type, name, ready, done, total } of answer.up ? answer.topology.indexes : [])
-      if (!ready)
-        output.say(`\n${answer.region} builds the index ${name} of ${type}: ${done} of ${total} entities`);
-    for (const link of answer.up ? answer.links : [])
-      for (const { text } of incompatibilitiesOf(answer.region, link)) output.say(`\n${text}`);
-  }
+  for (const note of answers.flatMap(notesOf)) output.say(`\n${note}`);
   for (const operation of operationsOf(answers)) showOperation(operation, output);
   const members = answers.flatMap((answer) =>
-    answer.up && answer.strong !== undefined ? [{ region: answer.region, strong: answer.strong }] : [],
+    answer.up && answer.strong !== undefined ? [{ topology: answer.topology, strong: answer.strong }] : [],
   );
   if (members.some(({ strong }) => strong.shards.some(({ promised }) => promised !== ''))) {
     output.say();
     output.table({
       columns: ['region', 'members of strong shards', 'leader of', 'epochs', 'leaving members'],
-      rows: members.map(({ region, strong }) => strongRow(strong, region)),
+      rows: members.map(({ topology, strong }) => strongRow(strong, topology)),
     });
   }
   const rows = linkRows(answers);
@@ -237,13 +291,16 @@ function showOperation(operation: UnfinishedOperation, output: Output): void {
 }
 
 /**
- * A row per direction. The sender knows what it has not published, the receiver what it has not received. `?` if that region
- * does not respond.
+ * A row per direction. The sender knows what it has not published, and the receiver what it has not received, as long as heartbeats
+ * arrive. Without them, the databases of both are compared.
  */
 function linkRows(answers: readonly RegionStatus[]): readonly (readonly string[])[] {
-  const linkOf = (at: string, other: string): LinkInfo | undefined => {
-    const answer = answers.find(({ region }) => region === at);
-    return answer?.up ? answer.links.find(({ region }) => region === other) : undefined;
+  const running = new Map(answers.filter((answer) => answer.up).map((answer) => [answer.region, answer]));
+  const linkOf = (at: string, other: string): LinkInfo | undefined =>
+    running.get(at)?.links.find(({ region }) => region === other);
+  const compared = (origin: string, receiver: string): number | undefined => {
+    const [from, to] = [running.get(origin)?.shards, running.get(receiver)?.shards];
+    return from && to && eventsNotReceived(origin, { from, to });
   };
   const regions = new Set(
     answers.flatMap((answer) => [
@@ -255,16 +312,12 @@ function linkRows(answers: readonly RegionStatus[]): readonly (readonly string[]
   return directions.flatMap(({ from, to }) => {
     const [sent, received] = [linkOf(from, to), linkOf(to, from)];
     if (sent === undefined && received === undefined) return [];
-    const counts = [sent?.publishBacklog ?? '?', received?.behindHere ?? '?'].map(String);
-    return [[from, to, ...counts, received === undefined ? '?' : describeHeartbeat(received)]];
+    const counts = [
+      sent?.publishBacklog ?? unknown,
+      received?.behindHere ?? compared(from, to) ?? unknown,
+    ].map(String);
+    return [[from, to, ...counts, received === undefined ? unknown : describeHeartbeat(received)]];
   });
-}
-
-/** `ready`, `stopped`, `joining at step accept, waits for us` */
-function describeState({ state, step, waitsFor, problem }: Topology): string {
-  if (state === 'serving') return problem === null ? 'ready' : 'not ready';
-  const waits = waitsFor.length > 0 ? `, waits for ${waitsFor.join(', ')}` : '';
-  return `${state}${step === null ? '' : ` at step ${step}`}${waits}`;
 }
 
 function describeHeartbeat({ lastHeartbeatMillisAgo: ago }: LinkInfo): string {
@@ -272,7 +325,10 @@ function describeHeartbeat({ lastHeartbeatMillisAgo: ago }: LinkInfo): string {
 }
 
 /** Epochs are shown with the number of shards in each: `2.1 × 3`. */
-function strongRow({ shards, former, ...membership }: StrongMembers, region: string): readonly string[] {
+function strongRow(
+  { shards, former, ...membership }: StrongMembers,
+  { region, shards: all }: Topology,
+): readonly string[] {
   const epochs = new Map<string, number>();
   for (const { decided } of shards) epochs.set(decided, (epochs.get(decided) ?? 0) + 1);
   const leaders = shards.filter(({ leader }) => leader === region).length;
@@ -281,8 +337,8 @@ function strongRow({ shards, former, ...membership }: StrongMembers, region: str
   return [
     region,
     describeMembership(membership),
-    `${leaders} of ${shards.length}`,
-    shown.join(', '),
+    `${shards.length < all ? unknown : leaders} of ${all}`,
+    [...shown, ...(shards.length < all ? [`${unknown} × ${all - shards.length}`] : [])].join(', '),
     leaving.map((one) => one.region).join(', '),
   ];
 }

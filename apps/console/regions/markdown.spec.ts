@@ -43,7 +43,7 @@ it('has a runbook for each problem of a region', () => {
     region: 'us',
     problem: 'the disk is full',
     isolated: true,
-    owned: [1],
+    servedShards: 1,
     forks: [],
     problems: [],
     stoppedStreams: [{ dot: 'eu~1:0:1', advice: 'look' }],
@@ -55,7 +55,7 @@ it('has a runbook for each problem of a region', () => {
     incompatibleTypes: ['cart'],
     incompatibleVersion: '1, 3',
   };
-  const problems = [noResponseOf('ap'), ...problemsOf(topology, [link as unknown as LinkInfo])];
+  const problems = [noResponseOf('ap', 'refused'), ...problemsOf(topology, [link as unknown as LinkInfo])];
   expect(problems).toHaveLength(8);
   for (const { runbook } of problems)
     expect(existsSync(new URL(`../../../docs/runbooks/${runbook}.md`, import.meta.url)), runbook).toBe(true);

@@ -1,6 +1,15 @@
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { isSilent, type HealthProblem, type LinkInfo, type RecentLag } from '@atoll/client/admin';
+import {
+  describeProcesses,
+  describeState,
+  eventsNotReceived,
+  isReplicating,
+  isSilent,
+  type HealthProblem,
+  type LinkInfo,
+  type RecentLag,
+} from '@atoll/client/admin';
 import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
 import { formatAge, formatCount, formatList } from '../format.js';
 import { Scrolling } from '../scrolling.js';
@@ -82,8 +91,9 @@ function summarise({ regions, failures, problems, awaited, removed }: RegionsVie
   const [worst] = problems.value;
   if (worst !== undefined) {
     const goesOn = worst.isContact && failures.value.size < regions.length;
+    const cause = worst.detail === undefined ? '' : ` The cause: ${worst.detail}`;
     const lead = goesOn
-      ? 'The others go on. What is missing arrives when the contact returns.'
+      ? `The others go on. What is missing arrives when the contact returns.${cause}`
       : worst.detail;
     return { headline: worst.text, lead: lead ?? '' };
   }
@@ -104,6 +114,7 @@ function Links({ view }: { readonly view: RegionsView }) {
   const { answers, failures, removed } = view;
   const regions = view.regions.filter((region) => !removed.value.includes(region));
   const placeOf = (region: string): number => view.regions.indexOf(region);
+  const statusOf = (region: string) => (failures.value.has(region) ? undefined : answers.value.get(region));
   return (
     <Scrolling name="Links between regions">
       <table class="matrix">
@@ -125,10 +136,14 @@ function Links({ view }: { readonly view: RegionsView }) {
               </th>
               {regions.map((from) => {
                 if (from === region) return <td key={from} class="own" aria-label="the region itself" />;
-                const status = failures.value.has(region) ? undefined : answers.value.get(region);
+                const status = statusOf(region);
                 const link = status?.links.find((one) => one.region === from);
                 const lag = status?.lags.find((one) => one.from === from);
-                return <LinkCell key={from} link={link} lag={lag} place={placeOf(from)} />;
+                const [sent, stored] = [statusOf(from)?.shards?.all, status?.shards?.all];
+                // The two answers are of different moments, so they cannot show that nothing waits.
+                const compared = sent && stored && eventsNotReceived(from, { from: sent, to: stored });
+                const behind = link?.behindHere ?? (compared || undefined);
+                return <LinkCell key={from} link={link} behind={behind} lag={lag} place={placeOf(from)} />;
               })}
             </tr>
           ))}
@@ -140,27 +155,29 @@ function Links({ view }: { readonly view: RegionsView }) {
 
 interface LinkCellProps {
   readonly link: LinkInfo | undefined;
+  /** Events that have not arrived; `undefined` if unknown. */
+  readonly behind: number | undefined;
   readonly lag: RecentLag | undefined;
   /** Of the region that the changes come from. */
   readonly place: number;
 }
 
-function LinkCell({ link, lag, place }: LinkCellProps) {
+function LinkCell({ link, behind, lag, place }: LinkCellProps) {
   if (link === undefined) return <td class="old">unknown</td>;
   const { behindHere, lastHeartbeatMillisAgo: ago } = link;
-  const waiting =
-    behindHere === 0
-      ? 'Nothing waits'
-      : `${formatCount(behindHere)} ${behindHere === 1 ? 'event' : 'events'} on the way`;
-  if (!isSilent(link)) {
-    return (
-      <td class={isSlow(lag) ? 'late' : ''}>
-        {lag !== undefined && <Delays lag={lag} place={place} />}
-        <span class={behindHere > 0 ? 'late' : ''}>{waiting}</span>
-      </td>
-    );
+  const events = behind && `${formatCount(behind)} ${behind === 1 ? 'event' : 'events'}`;
+  if (isSilent(link)) {
+    const silence = ago === null ? 'Never in contact' : `No contact for ${formatAge(ago)}`;
+    return <td class="bad">{events ? `${silence}, ${events} missing` : silence}</td>;
   }
-  return <td class="bad">{ago === null ? 'Never in contact' : `No contact for ${formatAge(ago)}`}</td>;
+  if (behindHere === null)
+    return events ? <td class="bad">{events} missing</td> : <td class="old">unknown</td>;
+  return (
+    <td class={isSlow(lag) ? 'late' : ''}>
+      {lag !== undefined && <Delays lag={lag} place={place} />}
+      <span class={events ? 'late' : ''}>{events ? `${events} on the way` : 'Nothing waits'}</span>
+    </td>
+  );
 }
 
 /** Delays up to this are drawn as low, so that the noise of a fast link looks quiet. */
@@ -253,17 +270,19 @@ function cellsOf({ answers, failures, removed, atMillis }: RegionsView, region: 
   const status = answers.value.get(region);
   if (status === undefined) return [[failure?.reason ?? 'no answer yet', failure !== undefined]];
   const { topology, shards } = status;
-  const { ready, isolated, clock, pending, quarantined } = topology;
-  const state = !ready ? 'not ready' : isolated ? 'cannot reach its Kafka' : 'ready';
+  // Its last numbers would look like the present ones.
+  if (failure !== undefined)
+    return [[`no answer for ${formatAge(atMillis.value - failure.sinceMillis)}`, true]];
+  const { isolated, clock, processes, pending, quarantined } = topology;
+  const state = topology.ready && isolated ? 'cannot reach its Kafka' : describeState(topology);
+  const count = (events: number | null): string => (events === null ? 'unknown' : formatCount(events));
   return [
-    failure === undefined
-      ? [state, state !== 'ready']
-      : [`no answer for ${formatAge(atMillis.value - failure.sinceMillis)}`, true],
-    [shards === undefined ? 'unknown' : `${shards.led} of ${topology.shards}`, false],
-    [String(shards?.owners ?? 'unknown'), false],
-    [clock.isTrusted ? 'agrees' : 'wrong', !clock.isTrusted],
-    [formatCount(pending), false],
-    [formatCount(quarantined), quarantined > 0],
+    [state, state !== 'ready'],
+    [shards?.led === undefined ? 'unknown' : `${shards.led} of ${topology.shards}`, false],
+    [describeProcesses(processes) ?? 'unknown', processes?.some((one) => one.state !== 'running') === true],
+    [!clock.isTrusted ? 'wrong' : isReplicating(topology) ? 'agrees' : 'unknown', !clock.isTrusted],
+    [count(pending), false],
+    [count(quarantined), Boolean(quarantined)],
   ];
 }
 

@@ -1,15 +1,18 @@
 import { computed } from '@preact/signals';
-import type { ShardsResponse, SloResponse } from '@atoll/api/admin-responses.js';
+import type { SloResponse } from '@atoll/api/admin-responses.js';
 import {
   noResponseOf,
   problemsOf,
   readLinks,
   readMembers,
+  readShards,
   readTopology,
+  warningsOf,
   withSettingsCompared,
   type HealthProblem,
   type LinkInfo,
   type RecentLag,
+  type ShardInfo,
   type Topology,
 } from '@atoll/client/admin';
 import { adminOf, readOf, RequestFailed } from '../console-client.js';
@@ -26,12 +29,11 @@ export interface RegionStatus {
 }
 
 interface ShardCounts {
-  /** Strong shards that the region leads. */
-  readonly led: number;
+  /** Strong shards that the region leads; `undefined` while the owner of a shard does not respond. */
+  readonly led: number | undefined;
   /** Whether a shard has had an election. A type can become strong before its declaration says so. */
   readonly hasElected: boolean;
-  /** Processes that own a shard. */
-  readonly owners: number;
+  readonly all: readonly ShardInfo[];
 }
 
 const pauseMillis = 2_000;
@@ -46,14 +48,14 @@ async function readStatus(region: string): Promise<RegionStatus> {
 
 async function countShards(region: string): Promise<ShardCounts | undefined> {
   try {
-    const { shards } = await readOf<ShardsResponse>(region, 'admin/shards');
-    // `shards` names the leaders only of the shards of the process that responds.
+    const all = await readShards(adminOf(region));
+    // `all` names the leaders only of the shards of the process that responds.
     const members = await readMembers(adminOf(region));
-    const owned = shards.filter(({ leaseRemainingMillis }) => leaseRemainingMillis > 0);
+    const led = members.shards.filter(({ leader }) => leader === region).length;
     return {
-      led: members.shards.filter(({ leader }) => leader === region).length,
+      led: members.shards.length < all.length ? undefined : led,
       hasElected: members.shards.some(({ promised }) => promised !== ''),
-      owners: new Set(owned.map(({ owner }) => owner)).size,
+      all,
     };
   } catch (error) {
     if (error instanceof RequestFailed) return undefined;
@@ -72,7 +74,7 @@ export class RegionsView extends RegionPoll<RegionStatus> {
 
   /** Regions that an operator has removed in all others that run. */
   readonly removed = computed(() => {
-    const running = this.statuses.value.filter(({ topology }) => topology.owned.length > 0);
+    const running = this.statuses.value.filter(({ topology }) => topology.servedShards > 0);
     return this.regions.filter((region) => {
       const toIt = running.flatMap(({ links }) => links.filter((link) => link.region === region));
       return toIt.length > 0 && toIt.every(({ removed }) => removed);
@@ -83,12 +85,12 @@ export class RegionsView extends RegionPoll<RegionStatus> {
   readonly problems = computed<readonly HealthProblem[]>(() => {
     const failures = this.failures.value;
     const statuses = this.statuses.value;
-    const stopped = statuses.filter(({ topology }) => !topology.ready && topology.owned.length === 0);
+    const stopped = statuses.filter(({ topology }) => !topology.ready && topology.servedShards === 0);
     // That these regions send no heartbeats is no further problem.
     const down = new Set([...failures.keys(), ...stopped.map(({ topology }) => topology.region)]);
     const silent = [...failures]
       .filter(([region]) => !this.removed.value.includes(region))
-      .map(([region, { reason }]) => ({ ...noResponseOf(region), detail: reason }));
+      .map(([region, { reason }]) => noResponseOf(region, reason));
     const topologies = statuses.map(({ topology }) => topology);
     const reported = statuses.flatMap(({ topology, links }) =>
       problemsOf(
@@ -98,7 +100,8 @@ export class RegionsView extends RegionPoll<RegionStatus> {
     );
     // Several regions report the same operation.
     const distinct = reported.filter((one) => one === reported.find(({ text }) => text === one.text));
-    return [...silent, ...distinct].toSorted((a, b) => Number(a.isContact) - Number(b.isContact));
+    const all = [...silent, ...distinct].toSorted((a, b) => Number(a.isContact) - Number(b.isContact));
+    return [...all, ...topologies.flatMap(warningsOf)];
   });
 
   constructor(regions: readonly string[]) {

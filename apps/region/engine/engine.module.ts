@@ -1,4 +1,4 @@
-import { Global, Module } from '@nestjs/common';
+import { Global, Inject, Module, type OnModuleInit } from '@nestjs/common';
 import type { GuardedPorts } from '@atoll/engine/ports/region-ports.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
@@ -43,7 +43,7 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
   providers: [
     {
       provide: ENGINE_PORTS,
-      inject: [PostgresEventLog, KafkaTransport, GrpcPeers, PeerKeys, TypeViewUpdates, TELEMETRY, HOST],
+      inject: [PostgresEventLog, KafkaTransport, GrpcPeers, PeerKeys, TELEMETRY, HOST],
       useFactory: portsOf,
     },
     { provide: ENGINE_CONFIG, inject: [SETTINGS, DECLARED_TYPES, PROCESS_ID], useFactory: engineConfigOf },
@@ -63,14 +63,22 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
   ],
   exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE, KEY_FINGERPRINTS],
 })
-export class EngineModule {}
+export class EngineModule implements OnModuleInit {
+  constructor(
+    @Inject(ENGINE) private readonly engine: Region,
+    private readonly views: TypeViewUpdates,
+  ) {}
+
+  onModuleInit(): void {
+    this.views.follow(this.engine.process);
+  }
+}
 
 function portsOf(
   log: PostgresEventLog,
   transport: KafkaTransport,
   peers: GrpcPeers,
   keys: PeerKeys,
-  views: TypeViewUpdates,
   telemetry: Telemetry,
   { restart }: ProcessHost,
 ): GuardedPorts {
@@ -87,7 +95,6 @@ function portsOf(
     clock: systemClock,
     telemetry,
     restart,
-    onTypesLearned: (types) => void views.typesLearned(types),
   };
 }
 

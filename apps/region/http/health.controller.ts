@@ -47,7 +47,7 @@ export class HealthController {
     acceptsQuery: true,
   })
   async metrics(): Promise<Result<string>> {
-    await this.api.refreshGauges();
+    await this.api.refreshGauges(this.telemetry);
     return { body: await this.telemetry.render() };
   }
 }

@@ -61,17 +61,21 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
   return {
     async topology(): Promise<Result<TopologyResponse>> {
       const [status, problem, found] = await Promise.all([service.status(), whyNotReady(), service.forks()]);
-      const forks = found.map((fork) => ({
-        dot: formatDot(fork.dot, fork.shard),
+      const byDot = new Map(
+        [...status.forks, ...found].map((fork) => [formatDot(fork.dot, fork.shard), fork]),
+      );
+      const forks = [...byDot].map(([dot, fork]) => ({
+        dot,
         kind: fork.kind,
         detail: describeFork(fork, region),
       }));
       const { state, step, waitsFor } = service.standing();
       const standing = { state, step, waitsFor: [...waitsFor] };
       const ready = { ready: problem === undefined, problem: problem?.message ?? null, ...standing };
-      const { actor, process, shards, owned, isolated, pending, quarantined } = status;
+      const { actor, process, shards, owned, servedShards, isolated, pending, quarantined } = status;
       const members = [...context.allRegions];
-      const own = { region, actor, process, members, shards, owned: [...owned] };
+      const processes = status.processes?.map((one) => ({ ...one, owned: [...one.owned] })) ?? null;
+      const own = { region, actor, process, members, shards, owned: [...owned], servedShards, processes };
       const clock = { ...status.clock, disagreements: [...status.clock.disagreements] };
       const stoppedStreams = status.stoppedStreams.map(({ dot, shard, reason }) => ({
         dot: formatDot(dot, shard),
@@ -86,7 +90,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
     },
 
     async links() {
-      const { links } = await service.localStatus();
+      const { links } = await service.regionStatus();
       const described = links.map((link) => ({ ...link, incompatibleTypes: [...link.incompatibleTypes] }));
       return { body: { region, links: described } };
     },
@@ -121,7 +125,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
     },
 
     async slo(): Promise<Result<SloResponse>> {
-      const [status, problem] = await Promise.all([service.localStatus(), whyNotReady()]);
+      const [status, problem] = await Promise.all([service.regionStatus(), whyNotReady()]);
       const [lag, commits, staleness, acks] = await Promise.all([
         context.quantiles('lag_millis'),
         context.quantiles('commit_millis'),

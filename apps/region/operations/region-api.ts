@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { CallerResponse } from '@atoll/api/responses.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import type { ApiContext } from './api-context.js';
 import { conflictOperations } from './conflicts.js';
 import { entityOperations } from './entities.js';
@@ -39,9 +40,12 @@ export function createRegionApi(context: ApiContext) {
     /** Lets health checks fail from now on. Everything else continues. */
     announceStop: (): void => void (isStopping = true),
     isStopping: (): boolean => isStopping,
-    /** Updates the gauges of unapplied events, which are set whenever the status is read. They stay unchanged if the database does not respond. */
-    async refreshGauges(): Promise<void> {
-      const refresh = service.localStatus().catch((error: unknown) => toAtollError(error, report));
+    /** Updates the gauges that are computed for a scrape. A database that does not respond must not delay the metrics. */
+    async refreshGauges(telemetry: Pick<Telemetry, 'gauge'>): Promise<void> {
+      const refresh = Promise.all([
+        service.localStatus(),
+        whyNotReady().then((problem) => telemetry.gauge('ready', problem ? 0 : 1)),
+      ]).catch((error: unknown) => toAtollError(error, report));
       await Promise.race([refresh, pause(gaugesMillisMax)]);
     },
   };

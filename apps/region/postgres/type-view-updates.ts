@@ -1,59 +1,71 @@
-import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { RegionService } from '@atoll/engine/ports/service.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
 import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
-import { viewedType } from '@atoll/adapters/postgres/type-views.js';
+import { viewedType, type ViewedType } from '@atoll/adapters/postgres/views/type-views.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 
+const roundMillis = 1_000;
 const retryMillis = 10_000;
 
+/** What the views show of the engine. */
+export interface ViewedRegion extends Pick<RegionService, 'stalenessOfShards'> {
+  /** Changes while the process learns from other regions. */
+  readonly types: EntityTypes;
+}
+
 /**
- * Brings the SQL views in line with the types that the region knows. A view that an open transaction has read is changed later, because waiting for it
- * would delay the start and all other readers.
+ * Brings the SQL views in line with the types that the region knows, and stores how stale their data is. A view that an open
+ * transaction has read is changed later, because waiting for it would delay the start and all other readers.
  */
 export class TypeViewUpdates {
-  private readonly retries = new Interval(systemClock, retryMillis, () => this.retry());
+  private rounds: Interval | undefined;
   /** Views that were logged as not updated. */
   private readonly logged = new Set<string>();
-  private isComplete = true;
-  private types: EntityTypes = new Map();
+  /** What the views were last made from. The engine replaces a type when it changes. */
+  private viewed: readonly EntityType[] = [];
+  private retryAtMillis = Infinity;
 
   constructor(
-    private readonly log: Pick<PostgresEventLog, 'createTypeViews'>,
+    private readonly log: Pick<PostgresEventLog, 'createTypeViews' | 'saveStaleness'>,
     private readonly telemetry: Telemetry,
   ) {}
 
-  /** @throws LogUnavailable */
-  async start(types: EntityTypes): Promise<void> {
-    this.types = types;
-    await this.change();
-    this.retries.start();
+  /** Makes the views before the engine runs. @throws LogUnavailable */
+  start(types: EntityTypes): Promise<void> {
+    return this.change([...types.values()].map(viewedType));
   }
 
-  /** To be called when the region knows more. */
-  typesLearned(types: EntityTypes): Promise<void> {
-    this.types = types;
-    this.isComplete = false;
-    return this.retry();
+  follow(region: ViewedRegion): void {
+    this.rounds = new Interval(systemClock, roundMillis, () => this.round(region));
+    this.rounds.start();
   }
 
-  stop(): Promise<void> {
-    return this.retries.stop();
+  async stop(): Promise<void> {
+    await this.rounds?.stop();
   }
 
-  private async retry(): Promise<void> {
-    if (this.isComplete) return;
+  private async round(region: ViewedRegion): Promise<void> {
+    const staleness = region.stalenessOfShards();
+    // The engine has read the stored types before it takes a shard over.
+    if (staleness.size === 0) return;
+    const types = [...region.types.values()];
+    const isViewed = types.every((type, index) => type === this.viewed[index]);
     try {
-      await this.change();
+      await this.log.saveStaleness(staleness);
+      if (isViewed && performance.now() < this.retryAtMillis) return;
+      await this.change(types.map(viewedType));
+      this.viewed = types;
     } catch (error) {
       if (!isStorageError(error)) throw error;
     }
   }
 
-  private async change(): Promise<void> {
-    const { kept } = await this.log.createTypeViews([...this.types.values()].map(viewedType));
-    this.isComplete = !kept.some(({ isInUse }) => isInUse);
+  private async change(types: readonly ViewedType[]): Promise<void> {
+    const { kept } = await this.log.createTypeViews(types);
+    this.retryAtMillis = kept.some(({ isInUse }) => isInUse) ? performance.now() + retryMillis : Infinity;
     for (const { view, reason, isInUse } of kept) {
       if (this.logged.has(view)) continue;
       this.logged.add(view);

@@ -70,12 +70,15 @@ const bufferedNotificationsMax = 2000;
 const relaysInFlightMax = 64;
 /** How often an address is tried. Behind a balancer, the next attempt reaches another process. */
 const roundsMax = 3;
+/** Any server at the address chooses the text of its error. */
+const failureLengthMax = 500;
 
 /** Other regions, and other processes of this region, over gRPC. Each connection opens with its first call. */
 export class GrpcPeers implements Peers, LocalProcesses {
   readonly regions: readonly string[];
   readonly #options: GrpcPeersOptions;
   readonly #peers = new Map<string, Peer>();
+  readonly #failures = new Map<string, string>();
   readonly #siblings = new Map<string, PeerEndpoint>();
   readonly #relaysInFlight = new WeakMap<PeerEndpoint, number>();
   readonly #heartbeatHandlers: ((heartbeat: Heartbeat) => void)[] = [];
@@ -187,8 +190,16 @@ export class GrpcPeers implements Peers, LocalProcesses {
       request: { payload },
       millisMaxEach: millisMax,
       millisMax,
+    }).catch((error: PeerUnavailable) => {
+      this.#failures.set(region, error.message.slice(0, failureLengthMax));
+      throw error;
     });
+    this.#failures.delete(region);
     return Uint8Array.from(response.payload);
+  }
+
+  failureOf(region: string): string | undefined {
+    return this.#failures.get(region);
   }
 
   notify(region: string, payload: Uint8Array): void {

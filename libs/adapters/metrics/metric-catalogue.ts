@@ -133,7 +133,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['type', 'region'],
   },
   policy_unverified_total: {
-    help: 'Regions whose events were accepted although their merge policies could not be compared',
+    help: 'Regions of which an event was accepted although their merge policies could not be compared',
     labels: ['region'],
   },
   heartbeat_records_failed_total: {
@@ -143,6 +143,14 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
 };
 
 export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
+  ready: {
+    help: '1 while `/readyz` succeeds. 0 also while the region checks its database, is stopped, or joins',
+    labels: [],
+  },
+  missing_events: {
+    help: 'Events that another region stores and this one does not, in the shards of this process. NaN without recent heartbeats of that region',
+    labels: ['from'],
+  },
   pending_events: {
     help: 'Events that wait for another event, in the shards of this process',
     labels: [],

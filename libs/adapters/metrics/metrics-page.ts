@@ -7,6 +7,8 @@ const intro = `# Metrics
 shards), and take the maximum of everything else. \`atoll_nodejs_eventloop_lag_p99_seconds\` and the other percentiles
 are times between two samples, so they are 0.1 s in an idle process.
 
+A gauge whose value is unknown is NaN, and so is a sum with it. For example, a stopped region does not know how many events it lacks.
+
 \`deploy/prometheus/atoll.rules.yml\` has alert rules, each with a [runbook](../runbooks/README.md). \`deploy/grafana\` has a dashboard.
 
 ## Scraping
@@ -26,6 +28,7 @@ scrape_configs:
 | level | metrics | target | alert |
 | --- | --- | --- | --- |
 | all processes respond | \`up\` of Prometheus | always | \`AtollDown\` |
+| all processes serve | \`atoll_ready\` | always | \`AtollNotReady\` |
 | strong types | \`atoll_strong_shards{leader="none"}\`: shards without a leader in reach | none | \`AtollNoLeader\` |
 | overload | \`atoll_requests_refused_total\` | none | \`AtollOverloaded\` |
 | convergence | \`atoll_events_in_time_total\` / \`atoll_events_received_total\`: events stored here within 100 ms plus half a round trip after their creation, by the wall clocks of both processes | 99 % per link | \`AtollConvergenceSlow\` |

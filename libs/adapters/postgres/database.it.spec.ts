@@ -40,8 +40,8 @@ import {
   type PostgresEventLog,
   type PostgresEventLogOptions,
 } from './postgres-event-log.js';
-import { viewedType } from './type-views.js';
-import type { ViewedField } from './view-columns.js';
+import { viewedType } from './views/type-views.js';
+import type { ViewedField } from './views/view-columns.js';
 
 let database: ScratchDatabase;
 let sql: pg.Client;
@@ -264,6 +264,44 @@ describe('SQL views', () => {
     ]);
     await expect(sql.query('delete from atoll.event_view')).rejects.toThrow('atoll.event_view is read-only');
     await expect(sql.query(`update atoll.entity_view set id = '2'`)).rejects.toThrow('read-only');
+  });
+
+  test('of types refuse a reader unless the region serves, and is as fresh as the reader asks', async () => {
+    const log = await open();
+    await log.createTypeViews([{ name: 'cart', fields: [] }]);
+    const read = (accepted = '') =>
+      execute(database.url, `set atoll.max_staleness = '${accepted}'; select from atoll_data.cart`);
+    const staleSeconds = async (): Promise<unknown> =>
+      (await sql.query('select extract(epoch from atoll_data.staleness())::int as seconds')).rows[0].seconds;
+    await expect(read()).rejects.toThrow('region eu has no running process');
+    await sql.query(`insert into atoll.process values (now() + interval '1 hour', 'eu-1', '')`);
+    await expect(read()).rejects.toThrow('has not joined');
+    await sql.query('update atoll.shard_owner set actors = null');
+    await read();
+
+    await log.saveStaleness(
+      new Map([
+        [0, 0],
+        [1, 0],
+        [2, 3_600_000],
+        [3, null],
+      ]),
+    );
+    expect(await staleSeconds()).toBeNull();
+    await expect(read('1 day')).rejects.toThrow('staleness of unknown length');
+    await log.saveStaleness(
+      new Map([
+        [2, null],
+        [3, 0],
+      ]),
+    );
+    expect(await staleSeconds()).toBeGreaterThanOrEqual(3_600);
+    await expect(read('1 minute')).rejects.toMatchObject({ code: '55000' });
+    await read('1 day');
+
+    await log.database.recordLoss('it was restored');
+    await expect(read('1 day')).rejects.toThrow('has stopped: it was restored');
+    await read('any');
   });
 
   test('show the existing entities of a type with a column per field, and reject writes', async () => {

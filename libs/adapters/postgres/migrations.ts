@@ -385,6 +385,14 @@ const systemName = `
 alter table atoll.region_identity add column system text not null default 'default';
 `;
 
+/** For readers of the SQL views: the shard has applied every event that any region had stored before `fresh_at`. */
+const freshness = `
+create table atoll.freshness (
+  fresh_at timestamptz not null,
+  shard smallint primary key
+) with (fillfactor = 10);
+`;
+
 export const migrations: readonly Migration[] = [
   { number: 1, name: `initial schema, format ${storedFormat}`, sql: tables + views },
   { number: 2, name: 'process secrets', sql: processSecrets },
@@ -394,6 +402,7 @@ export const migrations: readonly Migration[] = [
   { number: 6, name: 'values without defaults', sql: parsedValues + valuesWithoutDefaults },
   { number: 7, name: 'indexes', sql: indexes },
   { number: 8, name: 'name of the system', sql: systemName },
+  { number: 9, name: 'freshness', sql: freshness },
 ];
 
 /** What the database records about an applied step. It differs if the step was changed later. */

@@ -42,7 +42,8 @@ import {
 import { seeRights } from './requirements/connection-failures.js';
 import { readServerIdentity } from './requirements/server-identity.js';
 import * as shardReads from './shard-reads.js';
-import { createTypeViews, type TypeViews, type ViewedType } from './type-views.js';
+import { saveStaleness } from './views/freshness.js';
+import { createTypeViews, type TypeViews, type ViewedType } from './views/type-views.js';
 
 export interface PostgresEventLogOptions {
   /** `postgres://user:password@host:port/database` */
@@ -215,6 +216,11 @@ export class PostgresEventLog implements EventLog {
   /** Creates the read-only SQL view of each entity type, and the function `ids`, in schema `atoll_data`. */
   async createTypeViews(types: readonly ViewedType[]): Promise<TypeViews> {
     return mapErrors(createTypeViews(this.pools.reads, types));
+  }
+
+  /** For `atoll_data.staleness()`. @param staleness see `RegionService.stalenessOfShards` */
+  async saveStaleness(staleness: ReadonlyMap<number, number | null>): Promise<void> {
+    return mapErrors(saveStaleness(this.pools.reads, staleness));
   }
 
   /**

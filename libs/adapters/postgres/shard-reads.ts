@@ -124,6 +124,7 @@ const readUnappliedOfShards = unappliedStatement(
   'atoll_unapplied_of_shards',
   'shard between $1::int4 and $2::int4',
 );
+const readQuarantined = unappliedStatement('atoll_quarantined', "state = 'quarantined'");
 const readUnappliedOfEntity = unappliedStatement(
   'atoll_unapplied_of_entity',
   'entity_type = $4 and entity_id = $5',
@@ -142,13 +143,18 @@ const shardMax = 32_767;
 /** Unapplied events of a shard, of an entity or of all, ordered by shard, actor and sequence number. */
 export async function unapplied(
   connections: Connections,
-  query: { readonly shard?: number; readonly entity?: EntityRef; readonly limit: number },
+  query: {
+    readonly shard?: number;
+    readonly entity?: EntityRef;
+    readonly isQuarantined?: true;
+    readonly limit: number;
+  },
 ): Promise<readonly (UnappliedRow & { readonly shard: number })[]> {
   const { shard, entity, limit } = query;
   const values = [shard ?? 0, shard ?? shardMax, limit];
   const rows =
     entity === undefined
-      ? await connections.run(readUnappliedOfShards, values)
+      ? await connections.run(query.isQuarantined ? readQuarantined : readUnappliedOfShards, values)
       : await connections.run(readUnappliedOfEntity, [...values, entity.type, entity.id]);
   return rows.map(readUnapplied);
 }

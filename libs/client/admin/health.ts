@@ -1,4 +1,11 @@
-import { readLinks, readTopology, type AdminClient, type LinkInfo, type Topology } from './operations.js';
+import {
+  readLinks,
+  readTopology,
+  type AdminClient,
+  type LinkInfo,
+  type ShardInfo,
+  type Topology,
+} from './operations.js';
 import { describeSteps, explainsSilence, type UnfinishedOperation } from './unfinished-operations.js';
 import { NoResponse } from '../errors.js';
 
@@ -17,6 +24,47 @@ export function isCutOff(
 ): boolean {
   const direction = { from: link.region, to: region };
   return isSilent(link) && !link.removed && !operations.some((one) => explainsSilence(one, direction));
+}
+
+/**
+ * How many events of a region another one lacks, by the databases of both. It needs no heartbeats, so it is also known for a region
+ * that is stopped or cut off.
+ */
+export function eventsNotReceived(
+  origin: string,
+  { from, to }: { readonly from: readonly ShardInfo[]; readonly to: readonly ShardInfo[] },
+): number {
+  const received = new Map(to.map(({ shard, cursors }) => [shard, cursors]));
+  let events = 0;
+  for (const { shard, cursors } of from)
+    for (const [actor, { stored }] of Object.entries(cursors))
+      if (actor.startsWith(`${origin}~`))
+        events += Math.max(0, stored - (received.get(shard)?.[actor]?.stored ?? 0));
+  return events;
+}
+
+/** Whether the region exchanges events with the others. If not, it knows nothing of them, of its Kafka, and of its clock. */
+export function isReplicating({ state }: Topology): boolean {
+  return state === 'serving' || state === 'joining';
+}
+
+export function isConnecting(topology: Topology): boolean {
+  return topology.isolated === null && isReplicating(topology);
+}
+
+/** `ready`, `stopped`, `joining at step accept, waits for us` */
+export function describeState(topology: Topology): string {
+  const { state, step, waitsFor, problem } = topology;
+  if (state === 'serving' && problem !== null) return 'not ready';
+  if (state === 'serving') return processProblemsOf(topology).length > 0 ? 'partly ready' : 'ready';
+  const waits = waitsFor.length > 0 ? `, waits for ${waitsFor.join(', ')}` : '';
+  return `${state}${step === null ? '' : ` at step ${step}`}${waits}`;
+}
+
+/** `2`, or `1 of 2` if one does not run; `undefined` if they are unknown. */
+export function describeProcesses(processes: Topology['processes']): string | undefined {
+  const running = processes?.filter(({ state }) => state === 'running').length;
+  return running === processes?.length ? running?.toString() : `${running} of ${processes?.length}`;
 }
 
 /** What is wrong with the regions, a sentence per problem. */
@@ -44,7 +92,7 @@ export async function readHealth(
     const [topology, links] = await Promise.all([readTopology(client), readLinks(client)]);
     return { links, ...textsOf(problemsOf(topology, links)) };
   } catch (error) {
-    if (error instanceof NoResponse) return { ...textsOf([noResponseOf(region)]), links: [] };
+    if (error instanceof NoResponse) return { ...textsOf([noResponseOf(region, error.message)]), links: [] };
     throw error;
   }
 }
@@ -59,17 +107,18 @@ export interface HealthProblem {
   readonly isContact: boolean;
 }
 
-export const noResponseOf = (region: string): HealthProblem => ({
+export const noResponseOf = (region: string, cause: string): HealthProblem => ({
   text: `${region} does not respond`,
+  detail: cause,
   runbook: 'atoll-down',
   isContact: true,
 });
 
 /** What is wrong with a region and its links, by its own answers. */
 export function problemsOf(topology: Topology, links: readonly LinkInfo[]): readonly HealthProblem[] {
-  const { region, problem, isolated, owned, forks, stoppedStreams, operations } = topology;
-  // A process without shards receives no heartbeats.
-  const silent = owned.length === 0 ? [] : links.filter((link) => isCutOff(region, link, operations));
+  const { region, problem, isolated, servedShards, forks, stoppedStreams, operations } = topology;
+  // A region without shards receives no heartbeats.
+  const silent = servedShards === 0 ? [] : links.filter((link) => isCutOff(region, link, operations));
   // A join and a deploy have problems of their own below, with more details.
   const halfDone = operations.filter(
     ({ harmful, operation }) => harmful && operation !== 'join-region' && operation !== 'deploy',
@@ -78,14 +127,17 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
     ...halfDone.map((one) => stateOf(one.summary, 'unfinished-operation', adviceFor(one))),
     ...silent.map((link) => ({
       text: `${region} receives no heartbeats from ${link.region}`,
+      ...(link.failure !== null && { detail: `calls fail: ${link.failure}` }),
       runbook: 'region-cut-off',
       isContact: true,
     })),
-    ...(problem === null ? [] : [stateOf(`${region} is not ready`, 'atoll-writes-failed', problem)]),
+    ...(problem === null ? [] : [stateOf(`${region} is not ready`, 'atoll-not-ready', problem)]),
+    ...processProblemsOf(topology),
     ...topology.problems
       .filter(({ severity }) => severity === 'error')
       .map((one) => deploymentProblemOf(region, one)),
     ...(isolated ? [stateOf(`${region} cannot reach its Kafka`, 'atoll-isolated')] : []),
+    ...(isConnecting(topology) ? [stateOf(`${region} still connects to its Kafka`, 'atoll-isolated')] : []),
     ...forks.map(({ detail }) => stateOf('the regions have forked', 'atoll-fork', detail)),
     ...stoppedStreams.map(({ dot, reason, advice }) =>
       stateOf(
@@ -95,6 +147,40 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
       ),
     ),
     ...links.flatMap((link) => incompatibilitiesOf(region, link)),
+  ];
+}
+
+/** What keeps other processes of a region from serving, although the one that responds is ready. */
+export function processProblemsOf(topology: Topology): readonly HealthProblem[] {
+  const { region, problem, processes, servedShards, shards, clock } = topology;
+  if (problem !== null) return [];
+  const faulty = (processes ?? []).flatMap(({ id, state, problem: reason }) => {
+    if (state === 'lost' || reason === null) return [];
+    return state === 'silent'
+      ? [stateOf(`process ${id} of ${region} does not respond`, 'atoll-down', reason)]
+      : [stateOf(`process ${id} of ${region} is not ready`, 'atoll-not-ready', reason)];
+  });
+  const unserved = `${shards - servedShards} of ${shards} shards of ${region} have no owner that responds`;
+  return [
+    ...faulty,
+    ...(clock.isTrusted
+      ? []
+      : [stateOf(`a process of ${region} has a wrong clock`, 'atoll-clock-out-of-bounds')]),
+    ...(servedShards < shards ? [stateOf(unserved, 'atoll-down')] : []),
+  ];
+}
+
+/** What needs an operator, although the region works. */
+export function warningsOf({ region, processes, problems, quarantined }: Topology): readonly HealthProblem[] {
+  const lost = (processes ?? []).filter(({ state }) => state === 'lost');
+  return [
+    ...lost.map(({ id, address, problem }) =>
+      stateOf(`${region} has lost its process ${id} at ${address}`, 'atoll-down', problem ?? undefined),
+    ),
+    ...(quarantined ? [stateOf(`${region} has events in quarantine`, 'atoll-events-quarantined')] : []),
+    ...problems
+      .filter(({ severity }) => severity === 'warning')
+      .map((one) => deploymentProblemOf(region, one)),
   ];
 }
 

@@ -7,7 +7,8 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { PeerUnavailable, type Heartbeat, type ShardCursors, type ShardHeartbeat } from '../ports/peers.js';
 import type { Staleness } from './staleness.js';
-import type { PeerTracker } from '../replication/peer-tracker.js';
+import type { LinkStatus } from '../ports/service.js';
+import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { MissingRange, MissingRanges } from '../replication/missing-ranges.js';
 import type { PolicyAgreement } from '../declarations/policy-agreement.js';
@@ -171,31 +172,33 @@ export class AntiEntropy {
     this.parts.missing.request(shard);
   }
 
-  /** How far this region and another one are behind each other, in events. */
-  linkProgress(region: string): {
-    readonly lastHeartbeatMillisAgo: number | null;
-    readonly behindHere: number;
-    readonly behindThere: number;
-  } {
-    const { missing, peerTracker, receiver } = this.parts;
+  /** How far this region and another one are behind each other in the shards of this process, in events. */
+  linkProgress(region: string): Pick<LinkStatus, 'lastHeartbeatMillisAgo' | 'behindHere' | 'behindThere'> {
+    const { missing, peerTracker, workQueue } = this.parts;
+    // Not what the receiver has: events that wait for a commit are lost with the process.
+    const committed = (shard: number, actor: Actor): number =>
+      workQueue.stateOf(shard)?.cursors.get(actor)?.stored ?? 0;
     const stored = peerTracker.ownEventsStoredIn(region)?.stored;
+    const created = peerTracker.createdBy(region);
     let behindThere = 0;
-    for (const shard of this.parts.workQueue.owned()) {
-      const last = this.parts.workQueue.stateOf(shard)?.fence.lastSeq ?? 0;
-      behindThere += Math.max(0, last - (stored?.get(shard) ?? 0));
-    }
     let behindItsOwn = 0;
-    for (const [shard, { actor, seq }] of peerTracker.createdBy(region))
-      if (this.parts.workQueue.stateOf(shard))
-        behindItsOwn += Math.max(0, seq - receiver.nextSeq(shard, actor) + 1);
+    let oldestMillis = Infinity;
+    for (const shard of workQueue.owned()) {
+      const last = workQueue.stateOf(shard)?.fence.lastSeq ?? 0;
+      behindThere += Math.max(0, last - (stored?.get(shard) ?? 0));
+      const report = created.get(shard);
+      if (report) behindItsOwn += Math.max(0, report.seq - committed(shard, report.actor));
+      oldestMillis = Math.min(oldestMillis, report?.atMillis ?? -Infinity);
+    }
+    // A stream that is blocked is fetched less and less often, and is then not in `missing`.
+    const behindHere = Math.max(
+      missing.behind(region, (shard, actor) => committed(shard, actor) + 1),
+      behindItsOwn,
+    );
     return {
       lastHeartbeatMillisAgo: peerTracker.lastHeartbeatMillisAgo(region),
-      // A stream that is blocked is fetched less and less often, and is then not in `missing`.
-      behindHere: Math.max(
-        missing.behind(region, (shard, actor) => receiver.nextSeq(shard, actor)),
-        behindItsOwn,
-      ),
-      behindThere,
+      behindHere: this.context.clock.monotonicMillis() - oldestMillis < silenceMillisMax ? behindHere : null,
+      behindThere: oldestMillis === -Infinity ? null : behindThere,
     };
   }
 
@@ -279,14 +282,13 @@ export class AntiEntropy {
   }
 
   private async fetchLoop(): Promise<void> {
-    const { timing, clock, transport, telemetry } = this.context;
+    const { timing, clock, transport } = this.context;
     const { agreement, comparisonResults, missing } = this.parts;
     while (!this.stopping) {
       agreement.checkTimeout(clock.monotonicMillis());
       await missing.changed.wait(clock, timing.gapFetchDelayMillis / 2);
       if (this.stopping) return;
       const isolated = !transport.isConnected();
-      telemetry.gauge('isolated', isolated ? 1 : 0);
       const requested = missing.takeRequested();
       for (const shard of requested) this.expedite(shard);
       const due = missing.due({

@@ -14,6 +14,7 @@ import type { KnownMemberships, VersionedMemberships } from './known-memberships
 import type { LeaderAdmin } from './leader-admin.js';
 import type { StrongReadRpc } from './strong-read-rpc.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
+import { withTimeout } from '../runtime/with-timeout.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface MembershipAdminParts {
@@ -130,9 +131,14 @@ export class MembershipAdmin {
     }
   }
 
+  /** @returns `undefined` if the owner does not respond within a lease: a paused process would delay the response for a minute */
   private async statusOf(shard: number): Promise<ShardStatus | undefined> {
+    const { clock, timing } = this.context;
     try {
-      return await this.parts.leaderAdmin.statusOf(shard);
+      return await withTimeout(clock, this.parts.leaderAdmin.statusOf(shard), {
+        deadlineMillis: clock.monotonicMillis() + timing.leaseMillis,
+        late: () => new OperatingError('deadline_exceeded', 'the owner of the shard does not respond'),
+      });
     } catch (error) {
       if (error instanceof OperatingError || error instanceof PeerUnavailable) return undefined;
       throw error;

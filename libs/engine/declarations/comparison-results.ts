@@ -6,6 +6,8 @@ export class ComparisonResults {
   /** Per region, the types and fields that differ, as `cart` or `cart.note`. */
   private readonly refused = new Map<string, ReadonlySet<string>>();
   private readonly missing: Set<string>;
+  /** The regions of which an event was checked. */
+  readonly checked = new Set<string>();
 
   /** @param regions all other regions */
   constructor(regions: readonly string[]) {
@@ -44,7 +46,9 @@ export class ComparisonResults {
 
   /** True if the region applies what the event changes otherwise than this one. */
   isEventRefused({ dot, entity: { type }, changes }: Pick<Event, 'dot' | 'entity' | 'changes'>): boolean {
-    const refused = this.refused.get(regionOf(dot.actor));
+    const region = regionOf(dot.actor);
+    const refused = this.refused.get(region);
+    if (refused) this.checked.add(region);
     if (refused === undefined || refused.size === 0) return false;
     return refused.has(type) || changes.some(({ field }) => refused.has(`${type}.${field}`));
   }

@@ -198,7 +198,7 @@ describe('the merge policies of a region', () => {
     expect(results.isCompared('eu~1')).toBe(false);
     for (let now = 60_500; now <= 61_500; now += 500) known.checkTimeout(now);
     expect([results.isCompared('eu~1'), results.isCompared('ap~1')]).toEqual([true, true]);
-    expect(telemetry.counts.get('policy_unverified_total')).toBe(2);
+    expect(telemetry.lines).toEqual([]);
   });
 });
 
@@ -251,6 +251,8 @@ describe('events of a region whose merge policies are unknown', () => {
   it('are accepted after a timeout if no region can compare them', async () => {
     const world = await startUs(['eu', 'ap']);
     await world.clock.until(() => cursor(world).applied === 1, 'us has applied it', 15_000);
-    expect(world.count('policy_unverified_total')).toBe(2);
+    await world.clock.advance(20_000);
+    // ap has no events.
+    expect(world.count('policy_unverified_total')).toBe(1);
   });
 });

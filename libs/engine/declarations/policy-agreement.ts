@@ -50,12 +50,14 @@ interface Comparison {
  *
  * After a start, events of a region are not applied until its types have been compared. If the region is unreachable, another one
  * can report the result, if it knows the same types as this process and has compared them itself. Otherwise the events are
- * accepted when the region has been silent for a while, with an error in the log, because they may be all that is left of that region.
+ * accepted when the region has been silent for a while, because they may be all that is left of that region. If it has any, the log has an error.
  */
 export class PolicyAgreement {
   private readonly directlyCompared = new Set<string>();
   /** How long each region has been silent that is not compared yet. */
   private readonly silentMillis = new Map<string, number>();
+  /** Regions that are accepted without comparison, and not reported yet: the time since their first event. */
+  private readonly unverified = new Map<string, number>();
   /** By region and hash. The latest ones, because a faulty region can send any number (INV-15). */
   private readonly comparisonsOf = new Map<string, Map<string, Comparison>>();
   /** By region: the hashes of the types that were learned from it last. */
@@ -89,6 +91,7 @@ export class PolicyAgreement {
   forget(region: string): void {
     this.silentMillis.delete(region);
     this.directlyCompared.delete(region);
+    this.unverified.delete(region);
     this.parts.results.forget(region);
   }
 
@@ -230,23 +233,33 @@ export class PolicyAgreement {
   /** Accepts regions that could not be compared, and are silent. */
   checkTimeout(nowMillis: number): void {
     const { uncompared } = this.parts.results;
-    if (uncompared.size === 0) return;
+    if (uncompared.size === 0 && this.unverified.size === 0) return;
     const passedMillis = Math.min(nowMillis - (this.lastTickMillis ?? nowMillis), tickMillisMax);
     this.lastTickMillis = nowMillis;
+    this.reportUnverified(passedMillis);
     for (const region of [...uncompared]) {
       if (this.hasIncompatibleVersion(region)) continue;
       const silentMillis = (this.silentMillis.get(region) ?? 0) + passedMillis;
       this.silentMillis.set(region, silentMillis);
       if (silentMillis < this.context.timing.policyGraceMillis) continue;
-      this.context.telemetry.count('policy_unverified_total', { region });
-      this.context.telemetry.log(
-        'error',
-        'the merge policies of a region are unknown: its events are accepted without comparison',
-        {
-          region,
-        },
-      );
       this.setDiffering(region, new Set());
+      this.parts.results.checked.delete(region);
+      this.unverified.set(region, 0);
+    }
+  }
+
+  /** It is normal that a region starts later than this one, and that its first event arrives just before its first heartbeat. */
+  private reportUnverified(passedMillis: number): void {
+    const { telemetry, timing } = this.context;
+    for (const [region, millis] of this.unverified) {
+      if (!this.parts.results.checked.has(region)) continue;
+      this.unverified.set(region, millis + passedMillis);
+      if (millis < timing.policyGraceMillis) continue;
+      this.unverified.delete(region);
+      telemetry.count('policy_unverified_total', { region });
+      const message =
+        'the merge policies of a region are unknown: its events are accepted without comparison';
+      telemetry.log('error', message, { region });
     }
   }
 
@@ -264,6 +277,7 @@ export class PolicyAgreement {
   }
 
   private setDiffering(region: string, differing: ReadonlySet<string>): void {
+    this.unverified.delete(region);
     const before = this.parts.results.of(region);
     for (const what of differing) {
       if (before?.has(what)) continue;

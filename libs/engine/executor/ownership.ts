@@ -129,7 +129,6 @@ export class Ownership {
       // The state of a shard that this process owns is in its memory. That of any other shard may lack commits.
       const hasFree = await this.rebalance(counted.isServerChecked);
       if (!counted.isServerChecked) this.parts.onDatabaseChange(hasFree ? 'uncertain' : 'restarted');
-      this.context.telemetry.gauge('owned_shards', this.parts.workQueue.owned().length);
     } catch (error) {
       if (!isStorageError(error)) throw error;
       this.context.telemetry.log('warn', 'shard leases could not be renewed', { reason: error.message });

@@ -78,6 +78,10 @@ export class Forks {
     } catch (error) {
       if (!isTransient(error)) throw error;
     }
+    return this.lastFound;
+  }
+
+  get lastFound(): readonly Fork[] {
     return [...this.found.values()];
   }
 

@@ -38,6 +38,13 @@ export class DeploymentProblems {
   }
 }
 
+/** Each problem once, although several processes have found it. */
+export function distinctProblems(problems: readonly DeploymentProblem[]): readonly DeploymentProblem[] {
+  return [
+    ...new Map(problems.map((problem) => [`${problem.subject}\n${problem.problem}`, problem])).values(),
+  ];
+}
+
 function without(
   problems: readonly DeploymentProblem[],
   others: readonly DeploymentProblem[],

@@ -407,6 +407,8 @@ export interface EventLog extends EntityIndexes {
   unapplied(query: {
     readonly shard?: number;
     readonly entity?: EntityRef;
+    /** Leaves out pending events. Not with `entity`. */
+    readonly isQuarantined?: true;
     readonly limit: number;
   }): Promise<readonly (UnappliedRow & { readonly shard: number })[]>;
   /** The unapplied events of a type that the cursors cover, ordered by shard, actor and sequence number. */

@@ -131,6 +131,8 @@ export interface ProvenEvents {
 export interface Peers extends ConsensusPeers {
   /** All other regions. */
   readonly regions: readonly string[];
+  /** Why the last `request` to a region failed, for operators; `undefined` if it succeeded. */
+  failureOf?(region: string): string | undefined;
   /**
    * Events from any process of that region; empty if it stores none of them, or cannot prove their origin.
    *

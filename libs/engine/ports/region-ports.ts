@@ -21,8 +21,6 @@ export interface RegionPorts {
   readonly random: Random;
   readonly clock: Clock;
   readonly telemetry: Telemetry;
-  /** Called whenever the types that clients can name have grown. */
-  readonly onTypesLearned?: (types: EntityTypes) => void;
 }
 
 /** The further interfaces of a region that checks its database (PROTOCOL §9). */

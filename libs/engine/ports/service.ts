@@ -279,19 +279,22 @@ export interface BarrierState {
   readonly quarantined: readonly string[];
 }
 
+/** A count is `null` while it is unknown. */
 export interface LinkStatus {
   readonly region: string;
-  /** Whether an operator has removed the other region in a shard of this process, which then ignores its heartbeats. */
+  /** Whether an operator has removed the other region in a shard, which then ignores its heartbeats. */
   readonly removed: boolean;
   readonly lastHeartbeatMillisAgo: number | null;
+  /** Why the last call to the other region failed; `null` if it succeeded. */
+  readonly failure: string | null;
   /** Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. */
   readonly blockedStreams: number;
-  /** Events that the other region stores and this one does not, by its last heartbeat. */
-  readonly behindHere: number;
-  /** Events that this region stores and the other one does not, by its last heartbeat. */
-  readonly behindThere: number;
+  /** Events that the other region stores and this one has not committed. Unknown without recent heartbeats about each shard. */
+  readonly behindHere: number | null;
+  /** Events of this region that the other one has not confirmed. Unknown before its first heartbeat about each shard. */
+  readonly behindThere: number | null;
   /** Events that the Kafka cluster of the other region has not acknowledged yet. */
-  readonly publishBacklog: number;
+  readonly publishBacklog: number | null;
   /** Types and fields that the two regions declare differently, as `cart` or `cart.note`. */
   readonly incompatibleTypes: readonly string[];
   /** Names the protocol versions of both regions, if they do not work together. */
@@ -352,15 +355,16 @@ export interface RemovalReport {
   readonly isApplied: boolean;
 }
 
-/** What a process knows without asking other regions. */
-export interface LocalStatus {
-  readonly region: string;
-  readonly actor: string;
+/** What only one process knows: its own state, and that of its shards. */
+export interface ProcessReport {
   readonly process: string;
-  readonly shards: number;
+  readonly uptimeMillis: number;
+  /** The shards whose lease it holds. */
   readonly owned: readonly number[];
-  /** True while the local Kafka cluster cannot be read. */
-  readonly isolated: boolean;
+  /** Why it stores no writes. */
+  readonly problem: string | null;
+  /** True while the local Kafka cluster cannot be read; `null` while the process does not replicate, or has just started. */
+  readonly isolated: boolean | null;
   /**
    * Comparison of this process's wall clock with those of Postgres and the peers. While it is not trusted,
    * the process accepts no writes.
@@ -370,8 +374,17 @@ export interface LocalStatus {
   readonly quarantined: number;
   /** Streams of other regions, in shards of this process, of which nothing more is stored (INV-8). */
   readonly stoppedStreams: readonly (StoppedStream & { readonly shard: number })[];
+  /** Of the last search. */
+  readonly forks: readonly Fork[];
   readonly problems: readonly DeploymentProblem[];
   readonly links: readonly LinkStatus[];
+}
+
+/** What a process knows without asking another one. */
+export interface LocalStatus extends ProcessReport {
+  readonly region: string;
+  readonly actor: string;
+  readonly shards: number;
   readonly indexes: readonly IndexStatus[];
   /** Per shard and actor, the sequence numbers up to which events are stored and applied. */
   readonly cursors: ReadonlyMap<
@@ -380,7 +393,25 @@ export interface LocalStatus {
   >;
 }
 
-export interface ServiceStatus extends LocalStatus {
+/** A process of the region, as another one sees it. */
+export interface ProcessStatus extends Pick<ProcessReport, 'owned' | 'problem'> {
+  readonly id: string;
+  readonly address: string;
+  /** `silent`: it renews its leases, and does not respond. `lost`: it has ended without a stop, and none has started since. */
+  readonly state: 'running' | 'silent' | 'lost';
+}
+
+/** Of all processes of the region. Only `process`, `uptimeMillis`, `owned` and `problem` are of the one that reads it. */
+export interface RegionStatus extends Omit<LocalStatus, 'pending' | 'quarantined'> {
+  /** Shards whose owner has responded. Unless these are all, the counts of events are `null`. */
+  readonly servedShards: number;
+  /** `null` while the region does not replicate, or its database does not respond. */
+  readonly processes: readonly ProcessStatus[] | null;
+  readonly pending: number | null;
+  readonly quarantined: number | null;
+}
+
+export interface ServiceStatus extends RegionStatus {
   readonly operations: readonly UnfinishedOperation[];
 }
 
@@ -569,7 +600,12 @@ export interface RegionService {
   combineSessions(sessions: Iterable<string | SessionCursors>): string;
   /** Asks the other regions. One that has just become silent delays the result by half a second. */
   status(): Promise<ServiceStatus>;
+  /** Asks the other processes of this region. One that does not respond delays the result by a second. */
+  regionStatus(): Promise<RegionStatus>;
+  /** Also sets the gauges that nothing else keeps current. */
   localStatus(): Promise<LocalStatus>;
+  /** By shard of this process: upper bound on the age of anything that it has not applied, in milliseconds; `null` if unknown. */
+  stalenessOfShards(): ReadonlyMap<number, number | null>;
   owners(): Promise<readonly ShardOwner[]>;
   /** Known leader and epoch of each strong shard that this process owns. */
   leaders(): ReadonlyMap<number, { readonly region: string; readonly epoch: Epoch }>;

@@ -69,6 +69,8 @@ export type CounterName =
   | 'escrow_revocations_total';
 
 export type GaugeName =
+  | 'ready'
+  | 'missing_events'
   | 'pending_events'
   | 'quarantined_events'
   | 'blocked_streams'

@@ -35,6 +35,7 @@ import {
   refusal,
   vector,
 } from './command-codec.js';
+import { processReport } from './process-report.js';
 
 /*
  * Messages between regions about strong shards, escrow, declarations, joins and removals. A process sends them to the other
@@ -209,6 +210,7 @@ const response = variants({
   /** The first of the requested types, in order; the others did not fit into the response and have to be requested again. */
   types: { types: list(typeDescription, 10_000) },
   values: { shards: list(shardValues, shardsMax) },
+  report: { report: processReport },
   refused: { error: refusal },
 });
 
@@ -217,7 +219,7 @@ export type JoinResponse = Extract<Response, { readonly kind: 'joined' }>;
 export type DatabaseResponse = Extract<Response, { readonly kind: 'database' }>;
 export type ModeResponse = Extract<Response, { readonly kind: 'mode' }>;
 
-/** What a process sends to another process of its region. Only a request and a command have a response. */
+/** What a process sends to another process of its region. A notification has no response. */
 const localMessage = variants({
   /** A notification of another region, for the shards that the receiver owns. */
   notification: { region, notification },
@@ -228,6 +230,8 @@ const localMessage = variants({
   request: { request },
   /** A command for the owner of its shard. */
   command: { command: preparedCommand, waitMillis },
+  /** Asks for the response `report`. */
+  report: {},
 });
 
 export type LocalMessage = TypeOf<typeof localMessage>;

@@ -78,10 +78,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     protocol: config.protocol,
     requests,
     onCompared: retryEventsOf,
-    onLearned() {
-      context.allRegions.forEach(retryEventsOf);
-      ports.onTypesLearned?.(context.userTypes);
-    },
+    onLearned: () => context.allRegions.forEach(retryEventsOf),
   });
   const { protocolVersions } = declarations;
   const history = buildHistory(context, { owned, memory, declarations, replication });
@@ -179,6 +176,11 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     antiEntropy: antiEntropy.antiEntropy,
     admission: writes.admission,
     indexBuilder: queries.builder,
+    staleness,
+    processRequests,
+    lifecycle: lifecycle.region,
+    forks: lifecycle.forks,
+    commitHealth: owned.commitHealth,
   });
 
   // The executor commits what the components above have queued, and notifies them through `ShardSubscribers`.

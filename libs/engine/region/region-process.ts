@@ -45,6 +45,7 @@ import type {
   ReadOptions,
   ReadOutcome,
   RegionService,
+  RegionStatus,
   RunningFeed,
   EscrowOperationResult,
   RemovalReport,
@@ -59,7 +60,7 @@ import type {
   EntityPage,
 } from '../ports/service.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
-import { decodeLocalMessage } from '../protocol/messages.js';
+import { decodeLocalMessage, encodeResponse } from '../protocol/messages.js';
 import { buildComponents, type Components } from './build-components.js';
 
 /** Unapplied events of a shard that are searched for quarantined ones. */
@@ -158,13 +159,15 @@ export class RegionProcess implements RegionService {
     grantEscrow: (request: EscrowRequest) => this.components.transfers.grant(request),
     request: (region: string, payload: Uint8Array) => this.components.router.handleRequest(region, payload),
     forward: async (payload: Uint8Array) => {
-      const { ackTracker, commandRouter, leaders, router } = this.components;
+      const { ackTracker, commandRouter, leaders, router, status } = this.components;
       const message = decodeLocalMessage(payload, this.ports.hashing);
       switch (message.kind) {
         case 'command':
           return commandRouter.handleForwarded(message);
         case 'request':
           return router.handleRelayed(message.request);
+        case 'report':
+          return encodeResponse({ kind: 'report', report: status.report() }, this.ports.hashing);
         case 'notification':
           leaders.receive(message.region, message.notification, false);
           return new Uint8Array();
@@ -354,6 +357,14 @@ export class RegionProcess implements RegionService {
     return mapStorageErrors(() => this.components.status.read());
   }
 
+  regionStatus(): Promise<RegionStatus> {
+    return mapStorageErrors(() => this.components.status.readRegion());
+  }
+
+  stalenessOfShards(): ReadonlyMap<number, number | null> {
+    return this.components.status.stalenessOfShards();
+  }
+
   localStatus(): Promise<LocalStatus> {
     return mapStorageErrors(() => this.components.status.readLocal());
   }
@@ -414,10 +425,7 @@ export class RegionProcess implements RegionService {
   }
 
   quarantine(limit: number): Promise<readonly (UnappliedRow & { readonly shard: number })[]> {
-    return mapStorageErrors(async () => {
-      const rows = await this.ports.log.unapplied({ limit });
-      return rows.filter(({ state }) => state === 'quarantined');
-    });
+    return mapStorageErrors(() => this.ports.log.unapplied({ limit, isQuarantined: true }));
   }
 }
 

@@ -1,5 +1,6 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { hasStrongType } from '@atoll/core/entity/entity-type.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import type { Admission } from '../writes/admission.js';
 import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
@@ -8,7 +9,22 @@ import type { Publisher } from '../replication/publisher.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { PolicyAgreement } from '../declarations/policy-agreement.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import type { LinkStatus, LocalStatus, ServiceStatus } from '../ports/service.js';
+import type { Staleness } from '../anti-entropy/staleness.js';
+import type { CommitHealth } from '../executor/commit-health.js';
+import type { Forks } from '../lifecycle/forks.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
+import type { ProcessRow } from '../ports/event-log.js';
+import type {
+  LinkStatus,
+  LocalStatus,
+  ProcessReport,
+  RegionStatus,
+  ServiceStatus,
+} from '../ports/service.js';
+import type { ProcessRequests } from '../protocol/process-requests.js';
+import { isTransient } from '../runtime/errors.js';
+import { withTimeout } from '../runtime/with-timeout.js';
+import { combineStatus, type AskedProcess } from './region-status.js';
 import type { IndexBuilder } from '../queries/index-builder.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -30,61 +46,149 @@ export interface StatusReaderParts {
   readonly indexBuilder: Pick<IndexBuilder, 'status'>;
   readonly operations: OperationsReader;
   readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
+  readonly staleness: Pick<Staleness, 'age' | 'since'>;
+  readonly processRequests: Pick<ProcessRequests, 'one'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'state' | 'refusal'>;
+  readonly forks: Pick<Forks, 'lastFound'>;
+  readonly commitHealth: Pick<CommitHealth, 'problem'>;
 }
 
-/** Reads the status of a process for operators: its shards, its links, its backlogs. */
+/** How long the database, or another process of this region, delays the status. */
+const waitMillisMax = 1_000;
+/** A process that has just started is not isolated: it still connects to its Kafka. */
+const connectMillisMax = 10_000;
+
+/** Reads the status for operators: the shards, links and backlogs of this process, and of the whole region. */
 export class StatusReader {
+  private readonly startedMillis: number;
+
   constructor(
     private readonly context: RegionContext,
     private readonly parts: StatusReaderParts,
-  ) {}
+  ) {
+    this.startedMillis = context.clock.monotonicMillis();
+  }
 
   async read(): Promise<ServiceStatus> {
-    const local = await this.readLocal();
-    return { ...local, operations: await this.parts.operations.read(local.links) };
+    const operations = this.parts.operations.read(this.report().links);
+    const [status, found] = await Promise.all([this.readRegion(), operations]);
+    return { ...status, operations: found };
+  }
+
+  async readRegion(): Promise<RegionStatus> {
+    const processes = await this.askProcesses();
+    return combineStatus(this.local(), processes);
   }
 
   async readLocal(): Promise<LocalStatus> {
-    const { log, transport, telemetry, processId } = this.context;
-    const { workQueue, admission, cursors } = this.parts;
-    // Before the first query, which may fail.
+    // Before the query, which may fail.
+    this.setGauges(this.report());
+    await this.parts.cursors.readOthers(0);
+    return this.local();
+  }
+
+  /** From memory alone. */
+  report(): ProcessReport {
+    const { clock, peers, processId, telemetry } = this.context;
+    const { workQueue, lifecycle, commitHealth, clockGuard, forks } = this.parts;
+    const nowMillis = clock.monotonicMillis();
+    const states = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const stoppedStreams = states.flatMap(({ shard }) => this.stoppedStreams(shard));
+    const { isTrusted, disagreements } = clockGuard.reading();
+    return {
+      process: processId,
+      uptimeMillis: Math.round(nowMillis - this.startedMillis),
+      owned: states.filter(({ leaseUntilMillis }) => leaseUntilMillis > nowMillis).map(({ shard }) => shard),
+      problem: (lifecycle.refusal ?? commitHealth.problem)?.message ?? null,
+      isolated: this.isIsolated(),
+      clock: { isTrusted, disagreements },
+      pending: states.reduce((sum, { unapplied }) => sum + unapplied.pending, 0),
+      quarantined: states.reduce((sum, { unapplied }) => sum + unapplied.quarantined, 0),
+      stoppedStreams,
+      forks: forks.lastFound,
+      problems: telemetry.problems(),
+      links: peers.regions.map((peer) => this.link(peer, stoppedStreams)),
+    };
+  }
+
+  stalenessOfShards(): ReadonlyMap<number, number | null> {
+    const { workQueue, staleness } = this.parts;
+    return new Map(
+      workQueue.owned().map((shard) => [shard, staleness.age(staleness.since(shard, 'applied'))]),
+    );
+  }
+
+  private get isReplicating(): boolean {
+    const { state } = this.parts.lifecycle;
+    return state.name === 'checking' ? state.isRunning : state.name !== 'stopped';
+  }
+
+  private isIsolated(): boolean | null {
+    const { clock, transport } = this.context;
+    if (!this.isReplicating) return null;
+    if (transport.isConnected()) return false;
+    return clock.monotonicMillis() - this.startedMillis < connectMillisMax ? null : true;
+  }
+
+  private local(): LocalStatus {
+    const { region, actor, shards } = this.context.identity;
+    const indexes = this.parts.indexBuilder.status();
+    return { ...this.report(), region, actor, shards, indexes, cursors: this.cursorMap(shards) };
+  }
+
+  /** @returns `undefined` if the processes are unknown: those that do not replicate renew no leases */
+  private async askProcesses(): Promise<readonly AskedProcess[] | undefined> {
+    if (!this.isReplicating) return undefined;
+    const rows = await this.inTime(this.context.log.processes());
+    return rows instanceof Error ? undefined : Promise.all(rows.map((row) => this.ask(row)));
+  }
+
+  private async ask(row: ProcessRow): Promise<AskedProcess> {
+    const { processId, timing } = this.context;
+    if (row.id === processId || row.ageMillis >= timing.leaseMillis) return row;
+    const response = await this.inTime(this.parts.processRequests.one(row.address, { kind: 'report' }));
+    if (response instanceof Error) return { ...row, answer: response };
+    // After a restart, a new process has the address of the one that ended.
+    const isOfProcess = response.kind === 'report' && response.report.process === row.id;
+    return isOfProcess ? { ...row, answer: response.report } : row;
+  }
+
+  /** @returns the error if the work fails for now, or takes too long */
+  private async inTime<T>(work: Promise<T>): Promise<T | Error> {
+    const { clock } = this.context;
+    const deadlineMillis = clock.monotonicMillis() + waitMillisMax;
+    const late = (): OperatingError =>
+      new OperatingError('deadline_exceeded', `no response within ${waitMillisMax} ms`);
+    try {
+      return await withTimeout(clock, work, { deadlineMillis, late });
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return error;
+    }
+  }
+
+  /** What is unknown is NaN, which a sum over the processes keeps. */
+  private setGauges({ owned, isolated, pending, quarantined, links }: ProcessReport): void {
+    const { telemetry } = this.context;
+    const { workQueue, admission, cache } = this.parts;
     const { requests, bytes, commands } = admission.inProgress;
     telemetry.gauge('requests_in_flight', requests);
     telemetry.gauge('request_bytes_in_flight', bytes);
     telemetry.gauge('commands_in_flight', commands);
     telemetry.gauge('command_queue', workQueue.depths.commands);
     telemetry.gauge('apply_queue_bytes', workQueue.depths.eventBytes);
-    telemetry.gauge('cache_unstable_bytes', this.parts.cache.tailBytes);
-    await cursors.readOthers(0);
-    const { region, actor, shards } = log.identity;
-    const owned = workQueue.owned();
-    let pending = 0;
-    let quarantined = 0;
-    for (const shard of owned) {
-      const waiting = workQueue.stateOf(shard)?.unapplied;
-      pending += waiting?.pending ?? 0;
-      quarantined += waiting?.quarantined ?? 0;
+    telemetry.gauge('cache_unstable_bytes', cache.tailBytes);
+    telemetry.gauge('owned_shards', owned.length);
+    const known = (value: number | null): number => (this.isReplicating ? (value ?? NaN) : NaN);
+    telemetry.gauge('isolated', known(isolated === null ? null : Number(isolated)));
+    telemetry.gauge('pending_events', known(pending));
+    telemetry.gauge('quarantined_events', known(quarantined));
+    for (const { region, blockedStreams, behindHere, publishBacklog } of links) {
+      telemetry.gauge('blocked_streams', known(blockedStreams), { from: region });
+      telemetry.gauge('missing_events', known(behindHere), { from: region });
+      telemetry.gauge('publish_backlog', known(publishBacklog), { to: region });
     }
-    telemetry.gauge('pending_events', pending);
-    telemetry.gauge('quarantined_events', quarantined);
-    this.countLeaders(owned);
-    const stoppedStreams = owned.flatMap((shard) => this.stoppedStreams(shard));
-    return {
-      region,
-      actor,
-      process: processId,
-      shards,
-      owned,
-      isolated: !transport.isConnected(),
-      clock: this.clock(),
-      pending,
-      quarantined,
-      stoppedStreams,
-      problems: telemetry.problems(),
-      links: this.context.peers.regions.map((peer) => this.link(peer, stoppedStreams)),
-      indexes: this.parts.indexBuilder.status(),
-      cursors: this.cursorMap(shards),
-    };
+    this.countLeaders(workQueue.owned());
   }
 
   private stoppedStreams(shard: number): LocalStatus['stoppedStreams'] {
@@ -108,21 +212,16 @@ export class StatusReader {
     for (const [leader, count] of counts) telemetry.gauge('strong_shards', count, { leader });
   }
 
-  private clock(): LocalStatus['clock'] {
-    const { isTrusted, disagreements } = this.parts.clockGuard.reading();
-    return { isTrusted, disagreements };
-  }
-
   private link(region: string, stoppedStreams: LocalStatus['stoppedStreams']): LinkStatus {
     const { antiEntropy, publisher, agreement, workQueue } = this.parts;
     const removals = workQueue.owned().map((shard) => workQueue.stateOf(shard)?.actors.removed.has(region));
     const { lastHeartbeatMillisAgo, behindHere, behindThere } = antiEntropy.linkProgress(region);
     const blockedStreams = stoppedStreams.filter(({ dot }) => regionOf(dot.actor) === region).length;
-    this.context.telemetry.gauge('blocked_streams', blockedStreams, { from: region });
     return {
       region,
       removed: removals.includes(true),
       lastHeartbeatMillisAgo,
+      failure: this.context.peers.failureOf?.(region) ?? null,
       blockedStreams,
       behindHere,
       behindThere,

@@ -24,6 +24,9 @@ const reportAgeMillisMax = 1_000;
 /** A region without a heartbeat for this time does not respond to requests either. */
 export const silenceMillisMax = 3_000;
 
+/** The last event that a region had created in a shard, and when it reported that, in monotonic milliseconds. */
+type Created = Dot & { readonly atMillis: number };
+
 interface Peer {
   receivedAtMillis: number;
   /** The actor that the region writes as, by its last heartbeat. */
@@ -33,8 +36,8 @@ interface Peer {
   renewedAtMillis: number;
   /** Per shard: how far the region stores this region's own stream. */
   readonly storedOfOurs: Map<number, number>;
-  /** Per shard: the last event that the region has created. */
-  readonly created: Map<number, Dot>;
+  /** By shard. */
+  readonly created: Map<number, Created>;
   /** Per shard: when the region last reported its cursors, in monotonic milliseconds. */
   readonly reportedAtMillis: Map<number, number>;
   /** Shards in which its database had not joined at the last report. */
@@ -91,7 +94,7 @@ export class PeerTracker {
     { stored, applied, lastSeq, isJoining }: ShardHeartbeat,
   ): void {
     const peer = this.peer(region);
-    peer.created.set(state.shard, { actor, seq: lastSeq });
+    peer.created.set(state.shard, { actor, seq: lastSeq, atMillis: this.context.clock.monotonicMillis() });
     peer.storedOfOurs.set(state.shard, seqOf(stored, this.context.identity.actor));
     if (isJoining === true) peer.joiningShards.add(state.shard);
     else peer.joiningShards.delete(state.shard);
@@ -158,7 +161,7 @@ export class PeerTracker {
   }
 
   /** Per shard, the last event that a region has created, by its own report. */
-  createdBy(region: string): ReadonlyMap<number, Dot> {
+  createdBy(region: string): ReadonlyMap<number, Created> {
     return this.peer(region).created;
   }
 

@@ -282,12 +282,10 @@ export class Publisher {
 
   /** Offsets are saved late: one that is too low only causes events to be published twice. */
   private async saveOffsets(): Promise<void> {
-    const { clock, log, telemetry, timing } = this.context;
+    const { clock, log, timing } = this.context;
     while (!this.stopping) {
       await this.saveSignal.wait(clock, timing.offsetsSaveMillis);
       const changed = this.changedOffsets();
-      for (const { region, queue } of this.clusters)
-        telemetry.gauge('publish_backlog', queue.backlog, { to: region });
       if (changed.length === 0) continue;
       try {
         await log.savePublishedOffsets(changed);

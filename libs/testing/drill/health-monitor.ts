@@ -39,7 +39,7 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
       known = problems;
       for (const [region, bySource] of unconfirmed) {
         const link = links.find((one) => one.region === region);
-        if (link === undefined) {
+        if (link === undefined || link.behindThere === null) {
           bySource.delete(source.region);
           continue;
         }

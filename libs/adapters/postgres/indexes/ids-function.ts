@@ -27,6 +27,7 @@ begin
     raise invalid_parameter_value using message =
       format('the index %L needs a JSON array with one value for each of the fields %s', ids.index, to_json(named.by_fields));
   end if;
+  perform atoll.check_readable();
   select * into stored from atoll.entity_index where hash = named.hash and built_to is null;
   if not found then
     raise object_not_in_prerequisite_state using

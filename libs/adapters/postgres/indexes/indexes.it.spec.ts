@@ -17,7 +17,7 @@ import {
 import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
-import { viewedType } from '../type-views.js';
+import { viewedType } from '../views/type-views.js';
 
 // What only Postgres has. The answers of queries are in `test/contracts/event-log/indexes.contract.ts`.
 

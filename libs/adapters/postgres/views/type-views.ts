@@ -2,11 +2,12 @@ import { createHash } from 'node:crypto';
 import { DatabaseError, type ClientBase } from 'pg';
 import { unwrittenValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import type { Connections } from './connections.js';
-import { lockNotAvailable, messageOf, sqlStateOf } from './failures.js';
-import { createIdsFunction } from './indexes/ids-function.js';
-import { ensureSchema, lockSchema } from './migrate.js';
-import { jsonLiteral, literal, quoted, shortened } from './sql-text.js';
+import type { Connections } from '../connections.js';
+import { lockNotAvailable, messageOf, sqlStateOf } from '../failures.js';
+import { createIdsFunction } from '../indexes/ids-function.js';
+import { ensureSchema, lockSchema } from '../migrate.js';
+import { jsonLiteral, literal, quoted, shortened } from '../sql-text.js';
+import { freshnessFunctions } from './freshness.js';
 import { columnExpression, type ColumnType, type ViewedField } from './view-columns.js';
 
 /** An entity type, as far as its view depends on it. */
@@ -67,6 +68,7 @@ export async function createTypeViews(
   return connections.transaction(async (client) => {
     await lockSchema(client);
     await ensureSchema(client, 'atoll_data');
+    await client.query(freshnessFunctions);
     await createIdsFunction(
       client,
       types.flatMap(({ indexes = [] }) => [...indexes]),
@@ -179,7 +181,7 @@ function queryOf(type: ViewedType, typesBefore: ReadonlyMap<string, ColumnType>)
     select entity.id, ${columns.join(' ')} content.value
     from atoll.entity
     cross join lateral (select ${jsonLiteral(defaults)} || atoll.parse_value(entity.value) as value offset 0) as content
-    where entity.type = ${literal(type.name)} and entity.value is not null`;
+    where entity.type = ${literal(type.name)} and entity.value is not null and atoll.check_readable()`;
 }
 
 /** Without `security_barrier`, a function of the reader could be called with rows of other types, before the filter. */

@@ -1,0 +1,87 @@
+import { distinctProblems } from '../ports/deployment-problems.js';
+import type { ProcessRow } from '../ports/event-log.js';
+import type {
+  LinkStatus,
+  LocalStatus,
+  ProcessReport,
+  ProcessStatus,
+  RegionStatus,
+} from '../ports/service.js';
+
+/** A process that has renewed leases, by the database. */
+export interface AskedProcess extends ProcessRow {
+  /** Absent: its lease has lapsed, so it was not asked. */
+  readonly answer?: ProcessReport | Error;
+}
+
+/**
+ * The status of a whole region, from the reports of its processes. A process counts only in its own shards, so a sum is known only
+ * if each shard has an owner that has reported.
+ *
+ * @param processes including the own one; `undefined` if they are unknown
+ */
+export function combineStatus(
+  own: LocalStatus,
+  processes: readonly AskedProcess[] | undefined,
+): RegionStatus {
+  const others = (processes ?? []).flatMap(({ id, answer }) =>
+    id === own.process || answer === undefined || answer instanceof Error ? [] : [answer],
+  );
+  const reports = [own, ...others];
+  const servedShards = new Set(reports.flatMap(({ owned }) => owned)).size;
+  const total: Total = (counts) =>
+    servedShards < own.shards || counts.includes(null)
+      ? null
+      : counts.reduce((sum: number, one) => sum + (one ?? 0), 0);
+  const isolated = reports.map((report) => report.isolated);
+  return {
+    ...own,
+    servedShards,
+    processes: processes ? processes.flatMap((process) => describeProcess(process, reports)) : null,
+    isolated: isolated.includes(true) || (isolated.includes(null) ? null : false),
+    clock: reports.find(({ clock }) => !clock.isTrusted)?.clock ?? own.clock,
+    pending: total(reports.map(({ pending }) => pending)),
+    quarantined: total(reports.map(({ quarantined }) => quarantined)),
+    stoppedStreams: reports.flatMap(({ stoppedStreams }) => stoppedStreams),
+    forks: reports.flatMap(({ forks }) => forks),
+    problems: distinctProblems(reports.flatMap(({ problems }) => problems)),
+    links: own.links.map(({ region }) =>
+      combineLinks(
+        region,
+        reports.flatMap(({ links }) => links.filter((link) => link.region === region)),
+        total,
+      ),
+    ),
+  };
+}
+
+type Total = (counts: readonly (number | null)[]) => number | null;
+
+/** A process that has ended without releasing its shards is listed until another one starts. */
+function describeProcess(
+  { id, address, ageMillis, answer }: AskedProcess,
+  reports: readonly ProcessReport[],
+): readonly ProcessStatus[] {
+  const report = reports.find(({ process }) => process === id);
+  if (report) return [{ id, address, state: 'running', owned: report.owned, problem: report.problem }];
+  if (answer instanceof Error) return [{ id, address, state: 'silent', owned: [], problem: answer.message }];
+  if (reports.some(({ uptimeMillis }) => uptimeMillis < ageMillis)) return [];
+  const problem = `it has renewed no lease for ${Math.round(ageMillis / 1_000)} s`;
+  return [{ id, address, state: 'lost', owned: [], problem }];
+}
+
+function combineLinks(region: string, links: readonly LinkStatus[], total: Total): LinkStatus {
+  const heartbeats = links.flatMap(({ lastHeartbeatMillisAgo }) => lastHeartbeatMillisAgo ?? []);
+  return {
+    region,
+    removed: links.some(({ removed }) => removed),
+    lastHeartbeatMillisAgo: heartbeats.length === 0 ? null : Math.min(...heartbeats),
+    failure: links.find(({ failure }) => failure !== null)?.failure ?? null,
+    blockedStreams: links.reduce((sum, { blockedStreams }) => sum + blockedStreams, 0),
+    behindHere: total(links.map(({ behindHere }) => behindHere)),
+    behindThere: total(links.map(({ behindThere }) => behindThere)),
+    publishBacklog: total(links.map(({ publishBacklog }) => publishBacklog)),
+    incompatibleTypes: [...new Set(links.flatMap(({ incompatibleTypes }) => incompatibleTypes))].sort(),
+    incompatibleVersion: links.find((link) => link.incompatibleVersion !== null)?.incompatibleVersion ?? null,
+  };
+}
