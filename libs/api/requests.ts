@@ -188,6 +188,7 @@ const flag = boolean.default(false).meta({ type: 'boolean', default: false });
 export const listQuery = z.strictObject({
   after: entityId.optional().meta({ description: 'Last id of the previous page' }),
   limit,
+  removed: flag.meta({ description: 'Adds `removed` to each entity. Also lists a removed type' }),
 });
 const bound = z
   .union([z.string(), z.number(), z.boolean()], { error: 'It must be a text, a number or a boolean.' })

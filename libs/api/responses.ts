@@ -55,6 +55,10 @@ const listed = entity
       .record(z.string(), json)
       .nullable()
       .meta({ description: 'null if the entity was never written or is deleted' }),
+    removed: z.record(z.string(), json).optional().meta({
+      description:
+        'Only if a list asks for it: the stored values of removed fields, and of fields with removed properties',
+    }),
     texts: z
       .record(
         z.string(),

@@ -147,6 +147,8 @@ export interface ListedEntity extends EntityRef {
   readonly conflicts: readonly string[];
   /** True if an event of the entity is stored but cannot be applied. */
   readonly quarantined: boolean;
+  /** Only if a list asks for it: the stored values of removed fields, and of fields with removed properties. */
+  readonly removed?: JsonObject | undefined;
   /** The text fields that the read named, also if `value` is `null`. */
   readonly texts?: Readonly<Record<string, TextDifference>> | undefined;
   /** Upper bound on the age of changes that `value` lacks, in milliseconds; `null` if unknown. */
@@ -155,7 +157,7 @@ export interface ListedEntity extends EntityRef {
   readonly epoch?: string | undefined;
 }
 
-export interface EntityRead extends Omit<ListedEntity, 'texts'> {
+export interface EntityRead extends Omit<ListedEntity, 'texts' | 'removed'> {
   readonly region: string;
   readonly session: string;
 }

@@ -74,7 +74,12 @@ export interface RegionClient {
   read(entity: EntityRef, options?: CallOptions): Promise<EntityRead>;
   /** At most 500 ids. One entry per id, in the same order. */
   readMany(type: string, ids: readonly string[], options?: ReadManyOptions): Promise<EntityPage>;
-  list(type: string, page: PageQuery, options?: CallOptions): Promise<EntityPage>;
+  /** With `removed`, each entity also has the values that reads do not show any more. */
+  list(
+    type: string,
+    page: PageQuery & { readonly removed?: boolean },
+    options?: CallOptions,
+  ): Promise<EntityPage>;
   query(type: string, query: EntityQuery, options?: CallOptions): Promise<QueryPage>;
   change(entity: EntityRef, change: Change, options: WriteOptions): Promise<WriteResult>;
   remove(entity: EntityRef, options: WriteOptions): Promise<WriteResult>;

@@ -92,9 +92,9 @@ function entityType(name: string, declaration: EntityDeclaration): EntityType {
   };
 }
 
-function fieldOf(entity: string, field: string, { policy, fallback }: FieldDeclaration): Field {
+function fieldOf(entity: string, field: string, { policy, fallback, shape }: FieldDeclaration): Field {
   checkName(field, 'field', fieldPath(entity, field));
-  return fallback === undefined ? { policy } : { policy, fallback };
+  return { policy, ...(fallback !== undefined && { fallback }), ...(shape && { shape }) };
 }
 
 function fieldPath(entity: string, field: string): string {

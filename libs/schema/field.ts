@@ -1,5 +1,6 @@
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
+import type { Shape } from '@atoll/core/entity/value-shape.js';
 
 /**
  * A field with its merge policy. `Value` is the type that a read returns, `Operation` that of a write's
@@ -10,6 +11,8 @@ export interface FieldDeclaration<Value = unknown, Operation = unknown, Keys = u
   readonly policy: AnyPolicy;
   /** Value that reads return while the field has none. */
   readonly fallback?: Json;
+  /** The properties that reads return of its values. Absent: all. */
+  readonly shape?: Shape;
   /**
    * Custom policies only: checks the laws over generated histories.
    *

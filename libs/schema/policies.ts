@@ -1,8 +1,10 @@
 import type { Json } from '@atoll/core/encoding/json.js';
 import * as core from '@atoll/core/crdt/policies.js';
 import type { FlagOptions } from '@atoll/core/crdt/collections/flag.js';
+import { allowsEverything, type Shape } from '@atoll/core/entity/value-shape.js';
 import { DeclarationError } from './declaration-error.js';
 import type { FieldDeclaration, OperationOf, ValueOf } from './field.js';
+import { shapeOfSchema, withSiblings } from './schema-shape.js';
 import type { InputOf, OutputOf, StandardSchema } from './standard-schema.js';
 import { toJson, valueSchema } from './value-schema.js';
 
@@ -43,7 +45,11 @@ export function lastWriterWins<
 > {
   const checked = schema === undefined ? undefined : valueSchema(schema);
   const fallback = defaultOf(options?.default, checked);
-  return { policy: core.lastWriterWins(checked), ...(fallback === undefined ? {} : { fallback }) };
+  return {
+    policy: core.lastWriterWins(checked),
+    ...shaped(shapeOfSchema(schema)),
+    ...(fallback === undefined ? {} : { fallback }),
+  };
 }
 
 /**
@@ -63,7 +69,11 @@ export function multiValue<
 > {
   const checked = schema === undefined ? undefined : valueSchema(schema);
   const fallback = defaultOf(options?.default, checked);
-  return { policy: core.multiValue(checked), ...(fallback === undefined ? {} : { fallback }) };
+  return {
+    policy: core.multiValue(checked),
+    ...shaped(withSiblings(shapeOfSchema(schema))),
+    ...(fallback === undefined ? {} : { fallback }),
+  };
 }
 
 export interface Increment {
@@ -292,10 +302,15 @@ export function addWinsMap<const Field extends FieldDeclaration>(
     );
   }
   const policy = core.addWinsMap(inner.policy);
-  return inner.findBrokenLaw === undefined ? { policy } : { policy, findBrokenLaw: inner.findBrokenLaw };
+  const { findBrokenLaw, shape } = inner;
+  return { policy, ...(shape && { shape: { others: shape } }), ...(findBrokenLaw && { findBrokenLaw }) };
 }
 
 export { custom } from './custom.js';
+
+function shaped(shape: Shape): Pick<FieldDeclaration, 'shape'> {
+  return allowsEverything(shape) ? {} : { shape };
+}
 
 type Schema = ReturnType<typeof valueSchema>;
 

@@ -10,13 +10,16 @@ export interface StandardSchema<Input = unknown, Output = Input> {
     readonly types?: { readonly input: Input; readonly output: Output } | undefined;
     /** From Standard JSON Schema, an optional extension. */
     readonly jsonSchema?: {
-      readonly input: (options: {
-        readonly target: string;
-        readonly libraryOptions?: Readonly<Record<string, unknown>>;
-      }) => Readonly<Record<string, unknown>>;
+      readonly input: ToJsonSchema;
+      readonly output?: ToJsonSchema;
     };
   };
 }
+
+type ToJsonSchema = (options: {
+  readonly target: string;
+  readonly libraryOptions?: Readonly<Record<string, unknown>>;
+}) => Readonly<Record<string, unknown>>;
 
 type StandardResult<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly StandardIssue[] };

@@ -127,6 +127,14 @@ export class MemoryApiServers {
     return servers;
   }
 
+  /** Starts a region without tokens again, with its database and another declaration. Call `listen` again. */
+  async restart(region: string, declaration: Atoll): Promise<void> {
+    await stopServer(this.at(region));
+    for (const peers of this.network.of(region)) peers.crash();
+    await this.join(region, [], declaration);
+    await this.at(region).app.get<Region>(ENGINE).start();
+  }
+
   at(region: string): MemoryApiServer {
     const apiServer = this.apiServers.get(region);
     if (apiServer === undefined) throw new Error(`there is no region ${region}`);
@@ -154,11 +162,7 @@ export class MemoryApiServers {
   }
 
   async stop(): Promise<void> {
-    for (const { app, api } of this.apiServers.values()) {
-      api.stopFeeds();
-      await app.get<Region>(ENGINE).stop();
-      await app.close();
-    }
+    for (const server of this.apiServers.values()) await stopServer(server);
   }
 
   private async join(
@@ -235,12 +239,14 @@ export class MemoryApiServers {
   }
 
   private portsOf(region: string, address: string, telemetry: PrometheusTelemetry): GuardedPorts {
-    const database = new MemoryDatabase({
-      region,
-      actor: `${region}~1`,
-      shards,
-      nowMillis: () => Date.now(),
-    });
+    const database =
+      this.databases.get(region) ??
+      new MemoryDatabase({
+        region,
+        actor: `${region}~1`,
+        shards,
+        nowMillis: () => Date.now(),
+      });
     this.databases.set(region, database);
     const handlers = () => this.at(region).process.handlers;
     const peers = this.network.join({
@@ -270,4 +276,10 @@ export class MemoryApiServers {
       restart: host.restart,
     };
   }
+}
+
+async function stopServer({ app, api }: MemoryApiServer): Promise<void> {
+  api.stopFeeds();
+  await app.get<Region>(ENGINE).stop();
+  await app.close();
 }

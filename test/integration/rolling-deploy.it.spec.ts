@@ -5,6 +5,7 @@ import { newMutationId } from '@atoll/client';
 import type {} from './global-setup.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { execute } from './own-database.js';
 import { until } from './until.js';
 
 const regions = ['us', 'eu', 'ap'] as const;
@@ -138,7 +139,16 @@ describe('while clients write in every region', () => {
       await write(region, '1', set('size', 'small'));
     }
     await writers.goOn();
-    await expectEverywhere('1', { state: 'packed', size: 'small', tags: ['gift'] });
+    await expectEverywhere('1', { state: 'packed', size: 'small' });
+    // No release declares the field and the type now. Their values return with the release.
+    const viewed = `select (select count(*) from pg_views where viewname = 'parcel')::int as parcels, value ? 'tags' as tags
+      from atoll_data."order" where id = '1'`;
+    for (const region of regions) {
+      await expect.poll(() => read(region, '1'), { timeout: millisMax }).not.toHaveProperty('tags');
+      await expect
+        .poll(() => execute(suite.databaseUrl(region), viewed), { timeout: millisMax })
+        .toEqual([{ parcels: 0, tags: false }]);
+    }
     for (const region of regions) await deploy(region, 'second');
     await write('ap', '1', { field: 'tags', op: 'add', element: 'red' });
     await expectEverywhere('1', { state: 'packed', tags: ['gift', 'red'] });

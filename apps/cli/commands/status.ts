@@ -173,7 +173,7 @@ async function statusOf(client: RegionClient): Promise<RunningStatus | DownStatu
     ]);
     return { region, up: true, topology, links, strong, shards };
   } catch (error) {
-    if (!(error instanceof AtollError)) throw error;
+    if (!(error instanceof AtollError) || error.code === 'wrong_region') throw error;
     const state = error instanceof NoResponse ? 'unreachable' : 'refused';
     return { region, up: false, state, error: error.message, exitCode: exitCodeOf(error) };
   }

@@ -3,9 +3,10 @@ import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { connectRegion, type EndpointFlags } from '../commands/endpoints.js';
-import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
+import { CommandFailed, exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress } from '../terminal/progress.js';
+import { clearRemoved } from './clear-removed.js';
 import { describeLeft, preview } from './difference.js';
 import { exportEntities } from './export-entities.js';
 import { importEntities, type ImportCounts } from './import-entities.js';
@@ -26,6 +27,10 @@ export interface UndoFlags extends Pick<ImportFlags, keyof EndpointFlags | 'alon
   readonly since: string;
   readonly until?: string;
   readonly caller?: string;
+  readonly apply?: boolean;
+}
+
+export interface ClearFlags extends EndpointFlags {
   readonly apply?: boolean;
 }
 
@@ -135,6 +140,51 @@ export async function runUndo(
   output.say(summary());
   if (!applies) output.say(dryRunNote);
   return applies && counts.skipped + withLeft > 0 ? exitCodes.failedCheck : exitCodes.ok;
+}
+
+/** One pass usually clears everything, and the second one confirms it. */
+const clearPassesMax = 10;
+
+/** `atoll clear`. */
+export async function runClear(
+  typeName: string,
+  fields: readonly string[],
+  flags: ClearFlags,
+  output: Output,
+): Promise<ExitCode> {
+  const applies = flags.apply === true;
+  const region = await connectRegion(flags);
+  const type = (await region.types()).find(({ name }) => name === typeName);
+  if (type === undefined && fields.length > 0)
+    throw usage(`no release declares the type ${typeName}; name no fields to delete its entities`);
+  if (type !== undefined && fields.length === 0 && applies)
+    throw usage(
+      `${typeName} is still declared, so name the fields to clear; without --apply, the command lists them`,
+    );
+  for (const name of fields) {
+    const declaredIn = type && Object.hasOwn(type.fields, name) ? type.fields[name]?.declaredIn : undefined;
+    if (declaredIn === undefined) continue;
+    const where = declaredIn.length > 0 ? declaredIn.join(', ') : 'another process or region';
+    const message = `${where} may still declare ${typeName}.${name}; deploy the removal everywhere, and repeat the command`;
+    throw new CommandFailed(exitCodes.notConverged, message);
+  }
+  const pass = () => clearRemoved({ region, typeName, type, fields, applies });
+  const first = await pass();
+  let last = first;
+  for (let passes = 1; applies && last.found > last.refused && passes < clearPassesMax; passes += 1)
+    last = await pass();
+  const { found, byField } = first;
+  const entities = (count: number): string => `${count} ${count === 1 ? 'entity' : 'entities'}`;
+  output.answer({ applied: applies, found, byField, left: last.found, refusal: last.refusal }, () => {
+    for (const [name, count] of Object.entries(byField))
+      output.say(`${typeName}.${name}: in ${entities(count)}`);
+    const done = type === undefined ? 'deleted' : 'cleared';
+    if (!applies) return output.say(`${entities(found)} would be ${done}\n${dryRunNote}`);
+    output.say(`${entities(Math.max(0, found - last.found))} ${done}, ${last.found} left`);
+    if (last.refusal !== null) output.say(`refused: ${last.refusal}`);
+  });
+  if (!applies || last.found === 0) return exitCodes.ok;
+  return last.refused > 0 ? exitCodes.failedCheck : exitCodes.notConverged;
 }
 
 function showUndone({ id, result, first, reason, left }: UndoneEntity, output: Output): void {

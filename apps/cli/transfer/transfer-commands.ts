@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
-import type { ImportFlags, UndoFlags } from './run-transfer.js';
+import type { ClearFlags, ImportFlags, UndoFlags } from './run-transfer.js';
 import { addEndpointOptions, type EndpointFlags } from '../commands/endpoints.js';
 import { readCount, readNames, readTime, type Invocation } from '../commands/invocation.js';
 
 /** On demand, so that other commands do not load the merge policies and the parser of CSV. */
 const load = () => import('./run-transfer.js');
 
-/** `atoll import`, `export` and `undo`: all entities of a type. */
+/** `atoll import`, `export`, `clear` and `undo`: all entities of a type. */
 export function addTransferCommands(program: Command, invocation: Invocation): void {
   addEndpointOptions(program.command('import'))
     .description('create entities from lines of JSON or CSV, in a file or on standard input')
@@ -27,6 +27,17 @@ export function addTransferCommands(program: Command, invocation: Invocation): v
     .argument('<type>')
     .action((type: string, flags: EndpointFlags) =>
       invocation.run(async (output) => (await load()).runExport(type, flags, output)),
+    );
+
+  addEndpointOptions(program.command('clear'))
+    .description(
+      'clear fields that were removed from the declaration, or delete the entities of a removed type',
+    )
+    .argument('<type>')
+    .argument('[fields...]', 'removed fields, and fields with removed properties')
+    .option('--apply', 'make the changes; without it, they are only counted')
+    .action((type: string, fields: readonly string[], flags: ClearFlags) =>
+      invocation.run(async (output) => (await load()).runClear(type, fields, flags, output)),
     );
 
   addEndpointOptions(program.command('undo'))

@@ -79,7 +79,8 @@ function invalid(path: string, detail: string, code: ErrorCode = 'invalid_reques
 }
 
 export function entityMessage({ value, ...rest }: EntityResponse | ListedEntity): object {
-  return { ...rest, valueJson: JSON.stringify(value) };
+  const removed = 'removed' in rest && { removedJson: JSON.stringify(rest.removed) };
+  return { ...rest, valueJson: JSON.stringify(value), ...removed };
 }
 
 export function historyMessage({ entries, ...rest }: HistoryResponse): object {

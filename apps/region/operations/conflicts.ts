@@ -6,6 +6,7 @@ import { fieldsLeftToPeople } from '@atoll/core/conflicts/left-to-people.js';
 import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { unknownField } from '@atoll/core/entity/decide-change.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { isRemovedType, shownChange } from '@atoll/core/entity/removed-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import type {
@@ -18,7 +19,7 @@ import { countedConflictsMax, pageBytesMax } from '@atoll/api/limits.js';
 import type { ConflictDecision } from '@atoll/api/requests.js';
 import type { ConflictResponse, ConflictSummaryResponse } from '@atoll/api/responses.js';
 import type { Result } from './result.js';
-import { assertType } from './entities.js';
+import { assertType, shownTypes, valueForClients } from './entities.js';
 import type { ApiContext } from './api-context.js';
 import { inCanonicalOrder } from './canonical-order.js';
 import { nextInRegion, readPlace } from './region-pages.js';
@@ -44,7 +45,8 @@ export function conflictOperations(context: ApiContext) {
       const bytes = changes.reduce((sum: number, one) => sum + Buffer.byteLength(canonicalText(one)), 0);
       const last = rows.length < page.limit && bytes < pageBytesMax ? undefined : rows.at(-1);
       const next = last === undefined ? null : nextInRegion(region, `${last.detectedMillis}.${last.id}`);
-      return { body: { conflicts: rows.map((row) => conflictResponse(context, row)), next, region } };
+      const shown = rows.filter((row) => isShown(types, row));
+      return { body: { conflicts: shown.map((row) => conflictResponse(context, row)), next, region } };
     },
 
     async conflictSummary(): Promise<Result<ConflictSummaryResponse>> {
@@ -63,15 +65,20 @@ export function conflictOperations(context: ApiContext) {
 
     async conflict(id: string): Promise<Result<ConflictResponse>> {
       const row = await service.conflict(id);
-      if (row === undefined)
+      if (row === undefined || !isShown(types, row))
         throw new OperatingError('conflict_not_found', `There is no conflict '${id}' here.`);
       if (row.field !== everyField) return { body: conflictResponse(context, row) };
       const removed = await service.removedValue(row);
       return {
-        body: { ...conflictResponse(context, row), removed: removed ? inCanonicalOrder(removed) : null },
+        body: { ...conflictResponse(context, row), removed: valueForClients(context, row.entity, removed) },
       };
     },
   };
+}
+
+function isShown(types: EntityTypes, { entity, field }: ConflictRow): boolean {
+  const type = types.get(entity.type);
+  return !type || !(isRemovedType(type) || type.fields.get(field)?.isRemoved);
 }
 
 /** @throws OperatingError invalid_request, page_of_other_region, unknown_field */
@@ -101,9 +108,9 @@ function chooseFields(
   types: EntityTypes,
   { type, field, decision }: Pick<ConflictsPage, 'type' | 'field' | 'decision'>,
 ): readonly DecidedField[] {
-  const declared = [...types.values()].filter(({ name }) => type === undefined || name === type);
+  const declared = shownTypes({ types }).filter(({ name }) => type === undefined || name === type);
   return declared.flatMap((one) => {
-    const names = [everyField, ...one.fields.keys()];
+    const names = [everyField, ...one.fields.keys()].filter((name) => !one.fields.get(name)?.isRemoved);
     if (field !== undefined && !names.includes(field)) {
       const detail = unknownField(one, field);
       const error = { path: '/query/field', code: 'unknown_field', detail } as const;
@@ -130,6 +137,8 @@ function readPosition(region: string, after: string): ConflictPosition {
 interface StoredSide {
   readonly kind: 'update' | 'delete';
   readonly changes: readonly Json[];
+  /** The field of each change. Only in a conflict with a delete. */
+  readonly fields?: readonly string[];
   readonly wallMillis: number;
   readonly counter: number;
   readonly caller: string | null;
@@ -141,13 +150,17 @@ function conflictResponse({ types }: ApiContext, row: ConflictRow): ConflictResp
   const resolver = resolvedBy(row.resolutions);
   const type = types.get(entity.type);
   const [lowSide, highSide] = [lowChange, highChange] as unknown as readonly [StoredSide, StoredSide];
+  const shownChanges = ({ changes, fields }: StoredSide): readonly Json[] =>
+    changes
+      .map((change, index) => shownChange(type, fields?.[index] ?? field, change))
+      .filter((change) => change !== undefined);
   const sideOf = (dot: Dot, own: StoredSide, other: ConflictingChange): ConflictResponse['low'] => ({
     dot: formatDot(dot, shard),
     region: regionOf(dot.actor),
     time: { wallMillis: own.wallMillis, counter: own.counter },
     caller: own.caller,
     note: own.note,
-    change: inCanonicalOrder({ changes: own.changes, kind: own.kind }),
+    change: inCanonicalOrder({ changes: shownChanges(own), kind: own.kind }),
     kept: type === undefined ? null : isKept(type, field, changeOf(dot, own), other),
   });
   return {

@@ -13,6 +13,8 @@ import type {
   QueryRequest,
 } from '@atoll/api/requests.js';
 import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
+import { isRemovedType, removedValues, shownChange, shownValue } from '@atoll/core/entity/removed-fields.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { ChangedEntity } from '@atoll/engine/ports/past.js';
@@ -43,7 +45,7 @@ export function entityOperations(context: ApiContext) {
 
   return {
     async describeTypes(): Promise<Result<EntityTypesResponse>> {
-      const types = [...context.types.values()].map(describeForClients);
+      const types = shownTypes(context).map(describeForClients);
       return { body: { region, types } };
     },
 
@@ -78,7 +80,9 @@ export function entityOperations(context: ApiContext) {
       const period = { sinceMillis: Date.parse(since), untilMillis, caller };
       const query = { ...page, type, period, bytesMax: pageBytesMax };
       const { entities, next } = await service.changedEntities(query, { maxWaitMillis });
-      return { body: { entities: entities.map(changedEntity), next: next ?? null, region } };
+      return {
+        body: { entities: entities.map((one) => changedEntity(context, one)), next: next ?? null, region },
+      };
     },
 
     async getMany(
@@ -92,8 +96,8 @@ export function entityOperations(context: ApiContext) {
       const session = sessionAfter(context, request, outcomes);
       const entities = outcomes.map((outcome) =>
         texts
-          ? { ...listedEntity(outcome), texts: textDifferences(context, outcome, texts) }
-          : listedEntity(outcome),
+          ? { ...listedEntity(context, outcome), texts: textDifferences(context, outcome, texts) }
+          : listedEntity(context, outcome),
       );
       const body = { entities, next: null, region, session };
       return { body, session, ...highestStaleness(outcomes) };
@@ -102,17 +106,21 @@ export function entityOperations(context: ApiContext) {
     async list(
       request: RequestContext,
       type: string,
-      page: { readonly after?: string | undefined; readonly limit: number },
+      page: { readonly after?: string | undefined; readonly limit: number; readonly removed?: boolean },
     ): Promise<Result<EntitiesResponse>> {
-      assertType(context, type);
+      const known = page.removed ? assertKnownType(context, type) : assertType(context, type);
       await waitForSession(context, request, type);
       const { outcomes, isLast } = await service.list(type, page.after, {
         limit: page.limit,
         bytesMax: pageBytesMax,
       });
       const next = isLast ? null : (outcomes.at(-1)?.entity.id ?? null);
+      const entities = outcomes.map((outcome) => ({
+        ...listedEntity(context, outcome),
+        ...(page.removed && { removed: inCanonicalOrder(removedValues(known, outcome.value ?? {})) }),
+      }));
       return {
-        body: { entities: outcomes.map(listedEntity), next, region, session: request.session ?? null },
+        body: { entities, next, region, session: request.session ?? null },
         session: request.session,
         ...highestStaleness(outcomes),
       };
@@ -126,14 +134,14 @@ export function entityOperations(context: ApiContext) {
       ref: EntityRef,
       { limit, after }: HistoryQuery,
     ): Promise<Result<HistoryResponse>> {
-      assertType(context, ref.type);
+      const type = assertType(context, ref.type);
       const [place] = after === undefined ? [] : readPlace(region, after, /^(\d{1,15})$/);
       const before = place === undefined ? {} : { before: Number(place) };
       const entries = await service.history(ref, { limit, bytesMax: pageBytesMax, ...before });
       const bytes = entries.reduce((sum, entry) => sum + entry.bytes, 0);
       const isLast = entries.length < limit && bytes < pageBytesMax;
       const next = isLast ? null : nextInRegion(region, String(entries.at(-1)?.arrival));
-      return { body: { ...ref, entries: entries.map(historyEntry), next, region } };
+      return { body: { ...ref, entries: entries.map((entry) => historyEntry(type, entry)), next, region } };
     },
   };
 }
@@ -156,7 +164,7 @@ async function query(
   } = await context.service
     .query(type, { ...page, ...limits, where: where as JsonObject }, options)
     .catch(throwTooStale);
-  const entities = outcomes.map(listedEntity);
+  const entities = outcomes.map((outcome) => listedEntity(context, outcome));
   return {
     body: { entities, next, ...(count !== undefined && { count }), region: context.region, session },
     session,
@@ -179,10 +187,38 @@ async function waitForSession(
     await service.awaitSession(type, session, { maxWaitMillis });
 }
 
-export function assertType({ types }: ApiContext, type: string): void {
-  if (types.has(type)) return;
-  const names = [...types.keys()].join(', ');
-  throw new OperatingError('unknown_type', `There is no entity type '${type}'. The types are ${names}.`);
+/** The types that some release declares. */
+export function shownTypes({ types }: Pick<ApiContext, 'types'>): readonly EntityType[] {
+  return [...types.values()].filter((type) => !isRemovedType(type));
+}
+
+/** @throws OperatingError unknown_type, also for a removed type */
+export function assertType(context: ApiContext, name: string): EntityType {
+  const type = assertKnownType(context, name);
+  if (!isRemovedType(type)) return type;
+  const detail = `The entity type '${name}' was removed from the declaration. Clients can only delete its entities.`;
+  throw new OperatingError('unknown_type', detail);
+}
+
+/** @throws OperatingError unknown_type */
+export function assertKnownType(context: ApiContext, name: string): EntityType {
+  const type = context.types.get(name);
+  if (type) return type;
+  const names = shownTypes(context)
+    .map((one) => one.name)
+    .join(', ');
+  throw new OperatingError('unknown_type', `There is no entity type '${name}'. The types are ${names}.`);
+}
+
+/** The value of an entity in a response. */
+export function valueForClients(
+  { types }: ApiContext,
+  entity: EntityRef,
+  value: JsonObject | undefined,
+): JsonObject | null {
+  if (value === undefined) return null;
+  const type = types.get(entity.type);
+  return inCanonicalOrder(type ? shownValue(type, value) : value);
 }
 
 function readOptions({ level, session, maxWaitMillis }: RequestContext): ReadOptions {
@@ -233,8 +269,8 @@ function textDifferences(
   const refusal = (code: ErrorCode, name: string, detail: string): OperatingError =>
     new OperatingError(code, detail, { fields: [{ path: `/texts/${name}`, code, detail }] });
   const differences = Object.entries(stateVectors).map(([name, base64]) => {
-    const policy = type.fields.get(name)?.policy;
-    if (policy === undefined) throw refusal('unknown_field', name, unknownField(type, name));
+    const { policy, isRemoved } = type.fields.get(name) ?? {};
+    if (policy === undefined || isRemoved) throw refusal('unknown_field', name, unknownField(type, name));
     if (policy.name !== 'text') throw refusal('invalid_request', name, `${type.name}.${name} is no text.`);
     const { content } = (fields.get(name) ?? policy.initial()) as TextState;
     const stateVector = decodeBase64(base64);
@@ -251,11 +287,11 @@ function textDifferences(
   return Object.fromEntries(differences);
 }
 
-function listedEntity(outcome: ReadOutcome): ListedEntity {
+function listedEntity(context: ApiContext, outcome: ReadOutcome): ListedEntity {
   const { entity, value, seen, openConflicts, quarantined, stalenessMillis: stalenessMs } = outcome;
   return {
     ...entity,
-    value: value === undefined ? null : inCanonicalOrder(value),
+    value: valueForClients(context, entity, value),
     version: encodeVersion(seen),
     seen: vectorObject(seen),
     conflicts: [...openConflicts],
@@ -273,7 +309,7 @@ function entityResult(
   absence?: string,
 ): Result<EntityResponse> {
   const session = sessionAfter(context, request, [outcome]);
-  const listed = listedEntity(outcome);
+  const listed = listedEntity(context, outcome);
   const { value, version } = listed;
   if (value === null) throw notFound(outcome, session, absence);
   return {
@@ -284,14 +320,11 @@ function entityResult(
   };
 }
 
-function changedEntity({
-  entity,
-  shard,
-  value,
-  seen,
-  past,
-}: ChangedEntity): ChangedEntitiesResponse['entities'][number] {
-  const present = { ...entity, value: value ? inCanonicalOrder(value) : null, version: encodeVersion(seen) };
+function changedEntity(
+  context: ApiContext,
+  { entity, shard, value, seen, past }: ChangedEntity,
+): ChangedEntitiesResponse['entities'][number] {
+  const present = { ...entity, value: valueForClients(context, entity, value), version: encodeVersion(seen) };
   if (past instanceof OperatingError)
     return { ...present, first: null, deleted: false, earlier: null, later: null, error: past.message };
   const stamp = ({ dot, time: { wallMillis, counter }, caller }: ChangeStamp) => ({
@@ -304,7 +337,7 @@ function changedEntity({
     ...present,
     first: stamp(first),
     deleted: hasDelete,
-    earlier: past.value ? inCanonicalOrder(past.value) : null,
+    earlier: valueForClients(context, entity, past.value),
     later: later ? stamp(later) : null,
     error: null,
   };
@@ -329,22 +362,18 @@ function notFound(outcome: ReadOutcome, session: string, absence?: string): Oper
   });
 }
 
-function historyEntry({
-  event,
-  hash,
-  bytes,
-  state,
-  reason,
-}: HistoryEntry): HistoryResponse['entries'][number] {
+function historyEntry(
+  type: EntityType,
+  { event, hash, bytes, state, reason }: HistoryEntry,
+): HistoryResponse['entries'][number] {
   return {
     dot: formatDot(event.dot, event.shard),
     origin: regionOf(event.dot.actor),
     kind: event.kind,
-    changes: event.changes.map(({ field, policyVersion, change }) => ({
-      field,
-      policyVersion,
-      change: inCanonicalOrder(change),
-    })),
+    changes: event.changes.flatMap(({ field, policyVersion, change }) => {
+      const shown = shownChange(type, field, change);
+      return shown === undefined ? [] : [{ field, policyVersion, change: inCanonicalOrder(shown) }];
+    }),
     context: vectorObject(event.context),
     observed: event.observed === undefined ? null : vectorObject(event.observed),
     time: { wallMillis: event.time.wallMillis, counter: event.time.counter },

@@ -1,13 +1,13 @@
+import { isRemovedType } from '@atoll/core/entity/removed-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { FairShare } from '@atoll/engine/overload/fair-share.js';
 import type { ChangeNotice, RunningFeed } from '@atoll/engine/ports/service.js';
 import type { NoticeResponse } from '@atoll/api/responses.js';
 import { feedClientsMax } from '@atoll/api/limits.js';
 import { encodeVersion, vectorObject } from './result.js';
-import { assertType } from './entities.js';
+import { assertType, valueForClients } from './entities.js';
 import type { ApiContext } from './api-context.js';
 import type { RequestContext } from './request-context.js';
-import { inCanonicalOrder } from './canonical-order.js';
 
 export interface FeedQuery {
   readonly type?: string | undefined;
@@ -46,9 +46,11 @@ export function feedOperations(context: ApiContext) {
         ...(id === undefined ? {} : { id }),
         ...(after === undefined ? {} : { after }),
       };
-      const feed = service.changes(query, (notice) =>
-        deliver(noticeResponse(values ? notice : { ...notice, value: undefined })),
-      );
+      const feed = service.changes(query, async (notice) => {
+        const known = context.types.get(notice.entity.type);
+        if (known && isRemovedType(known)) return;
+        await deliver(noticeResponse(context, values ? notice : { ...notice, value: undefined }));
+      });
       open.add(feed);
       const forget = (): void => {
         open.delete(feed);
@@ -77,15 +79,16 @@ export function feedOperations(context: ApiContext) {
   };
 }
 
-function noticeResponse(notice: ChangeNotice): NoticeResponse {
+function noticeResponse(context: ApiContext, notice: ChangeNotice): NoticeResponse {
   const { position, entity, value, seen, changedFields, cause, dot, time } = notice;
+  const fields = context.types.get(entity.type)?.fields;
   return {
     position,
     ...entity,
-    value: value === undefined ? null : inCanonicalOrder(value),
+    value: valueForClients(context, entity, value),
     version: encodeVersion(seen),
     seen: vectorObject(seen),
-    changedFields: [...changedFields],
+    changedFields: changedFields.filter((name) => !fields?.get(name)?.isRemoved),
     cause,
     dot,
     time: { wallMillis: time.wallMillis, counter: time.counter },

@@ -20,7 +20,7 @@ import {
   type WriteOutcome,
 } from '@atoll/engine/ports/service.js';
 import type { ApiContext } from './api-context.js';
-import { assertType } from './entities.js';
+import { assertKnownType, assertType } from './entities.js';
 import { escapePointer } from './parse-json-body.js';
 import { readMutationId, readPrecondition, type RequestContext } from './request-context.js';
 import {
@@ -196,7 +196,8 @@ async function submit(
   request: RequestContext,
   command: CommandWithoutHeaders,
 ): Promise<WriteOutcome> {
-  assertType(context, command.entity.type);
+  if (command.kind === 'delete') assertKnownType(context, command.entity.type);
+  else assertType(context, command.entity.type);
   const { maxWaitMillis, acks } = request;
   return context.service
     .submit({ ...command, ...commandHeaders(request) }, { maxWaitMillis, acks })
@@ -358,8 +359,10 @@ function assertRegisters({ types }: ApiContext, type: string, names: readonly st
   const declared = types.get(type);
   if (declared === undefined) return;
   for (const name of names) {
-    const policy = declared.fields.get(name)?.policy.name;
-    if (policy !== undefined && registers.has(policy)) continue;
+    const field = declared.fields.get(name);
+    const policy = field?.policy.name;
+    // A field that the code does not declare can be sent back or cleared, whatever its policy.
+    if (field?.declaredIn || (policy !== undefined && registers.has(policy))) continue;
     const path = `/${escapePointer(name)}`;
     const code = policy === undefined ? 'unknown_field' : 'unknown_operation';
     const detail =

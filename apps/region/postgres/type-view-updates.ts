@@ -9,6 +9,8 @@ import { systemClock } from '@atoll/adapters/system/system-clock.js';
 
 const roundMillis = 1_000;
 const retryMillis = 10_000;
+/** So long after it took its first shard, a process has heard which fields the other regions declare. */
+const settleMillis = 5_000;
 
 /** What the views show of the engine. */
 export interface ViewedRegion extends Pick<RegionService, 'stalenessOfShards'> {
@@ -26,6 +28,9 @@ export class TypeViewUpdates {
   private readonly logged = new Set<string>();
   /** What the views were last made from. The engine replaces a type when it changes. */
   private viewed: readonly EntityType[] = [];
+  /** The same for the rest. Shards move when another process has stopped, which may have made the views of its release. */
+  private situation = '';
+  private settledAtMillis: number | undefined;
   private retryAtMillis = Infinity;
 
   constructor(
@@ -35,7 +40,7 @@ export class TypeViewUpdates {
 
   /** Makes the views before the engine runs. @throws LogUnavailable */
   start(types: EntityTypes): Promise<void> {
-    return this.change([...types.values()].map(viewedType));
+    return this.change([...types.values()].map(viewedType), false);
   }
 
   follow(region: ViewedRegion): void {
@@ -52,19 +57,24 @@ export class TypeViewUpdates {
     // The engine has read the stored types before it takes a shard over.
     if (staleness.size === 0) return;
     const types = [...region.types.values()];
-    const isViewed = types.every((type, index) => type === this.viewed[index]);
+    this.settledAtMillis ??= performance.now() + settleMillis;
+    const isSettled = performance.now() >= this.settledAtMillis;
+    const situation = `${isSettled} ${[...staleness.keys()].join()}`;
+    const isViewed =
+      situation === this.situation && types.every((type, index) => type === this.viewed[index]);
     try {
       await this.log.saveStaleness(staleness);
       if (isViewed && performance.now() < this.retryAtMillis) return;
-      await this.change(types.map(viewedType));
+      await this.change(types.map(viewedType), isSettled);
       this.viewed = types;
+      this.situation = situation;
     } catch (error) {
       if (!isStorageError(error)) throw error;
     }
   }
 
-  private async change(types: readonly ViewedType[]): Promise<void> {
-    const { kept } = await this.log.createTypeViews(types);
+  private async change(types: readonly ViewedType[], isSettled: boolean): Promise<void> {
+    const { kept } = await this.log.createTypeViews(types, isSettled);
     this.retryAtMillis = kept.some(({ isInUse }) => isInUse) ? performance.now() + retryMillis : Infinity;
     for (const { view, reason, isInUse } of kept) {
       if (this.logged.has(view)) continue;

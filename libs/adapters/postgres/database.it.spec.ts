@@ -304,6 +304,32 @@ describe('SQL views', () => {
     await read('any');
   });
 
+  test('leave out removed fields and properties, but only when the process has heard the other regions', async () => {
+    const log = await open();
+    const place = z.object({ city: z.string(), rooms: z.array(z.object({ name: z.string() })) });
+    const { entityTypes } = defineAtoll({
+      entities: { cart: entity({ fields: { places: addWinsMap(multiValue(place)) } }) },
+    });
+    const declared = viewedType(entityTypes.get('cart')!);
+    const phone = { name: 'phone', policy: null };
+    const home = { city: 'Oslo', street: 'x', rooms: [{ name: 'hall', size: 3 }] };
+    const value = JSON.stringify({ phone: '1', places: { home, work: { siblings: [home, null] } } });
+    await sql.query(`insert into atoll.entity values (0, 'cart', '1', '', convert_to($1, 'UTF8'))`, [value]);
+    const rowsWith = async (field: ViewedField, isSettled: boolean): Promise<unknown> => {
+      await log.createTypeViews([{ ...declared, fields: [...declared.fields, field] }], isSettled);
+      return (await sql.query('select * from atoll_data.cart')).rows;
+    };
+    const shown = { city: 'Oslo', rooms: [{ name: 'hall' }] };
+    const places = { home: shown, work: { siblings: [shown, null] } };
+    const removed = { ...phone, isRemoved: true, mayBeRemoved: true };
+    expect(await rowsWith(phone, true)).toMatchObject([{ phone: '1' }]);
+    expect(await rowsWith(removed, false)).toMatchObject([{ phone: '1' }]);
+    expect(await rowsWith(removed, true)).toEqual([{ id: '1', places, value: { places } }]);
+    expect(await rowsWith({ ...phone, mayBeRemoved: true }, false)).toEqual([
+      { id: '1', places, value: { places } },
+    ]);
+  });
+
   test('show the existing entities of a type with a column per field, and reject writes', async () => {
     const log = await open();
     const writer = await Writer.of(log);

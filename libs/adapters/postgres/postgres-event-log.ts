@@ -214,8 +214,8 @@ export class PostgresEventLog implements EventLog {
   }
 
   /** Creates the read-only SQL view of each entity type, and the function `ids`, in schema `atoll_data`. */
-  async createTypeViews(types: readonly ViewedType[]): Promise<TypeViews> {
-    return mapErrors(createTypeViews(this.pools.reads, types));
+  async createTypeViews(types: readonly ViewedType[], isSettled = true): Promise<TypeViews> {
+    return mapErrors(createTypeViews(this.pools.reads, types, isSettled));
   }
 
   /** For `atoll_data.staleness()`. @param staleness see `RegionService.stalenessOfShards` */

@@ -6,6 +6,8 @@ import { everyField } from './footprints.js';
  * back, because the result lacks what the delete removed.
  */
 export function fieldsLeftToPeople({ fields, onDelete }: EntityType): readonly string[] {
-  const keeping = [...fields].filter(([, { policy }]) => policy.replacesObserved).map(([name]) => name);
+  const keeping = [...fields]
+    .filter(([, { policy, isRemoved }]) => policy.replacesObserved && !isRemoved)
+    .map(([name]) => name);
   return onDelete === 'update-wins' ? [everyField, ...keeping] : keeping;
 }

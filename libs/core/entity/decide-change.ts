@@ -3,10 +3,11 @@ import type { JsonObject } from '../encoding/json.js';
 import { regionOf, type Dot } from '../clocks/dot.js';
 import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
-import type { FieldChange } from '../events/event.js';
+import { operationsMax, type FieldChange } from '../events/event.js';
 import { stampOfEvent, stampChange } from '../crdt/duplicates.js';
 import type { EntityState } from './entity-state.js';
 import { isDeclared, type EntityType } from './entity-type.js';
+import { isRemovedType, replaceUndeclared } from './removed-fields.js';
 import {
   noClusterView,
   isNoop,
@@ -60,7 +61,9 @@ export interface RejectedCommand {
 
 /** The text of the error `unknown_field`: no region declares the field, or the code of this one does not. */
 export function unknownField({ name: type, fields }: EntityType, name: string): string {
-  const { declaredIn, declared: ownPolicy } = fields.get(name) ?? {};
+  const { declaredIn, declared: ownPolicy, isRemoved } = fields.get(name) ?? {};
+  if (isRemoved)
+    return `${type}.${name} was removed from the declaration. Clients can only clear it, with the value null.`;
   if (ownPolicy !== undefined)
     return `An earlier release declared ${type}.${name} with another policy. Clients can write it when a second region has this release.`;
   if (declaredIn) {
@@ -86,7 +89,10 @@ export function decideChange(
     'INV-6: the context of a command includes the state that it is decided on',
   );
   const exists = state.liveUpdates.size > 0;
-  if (command.operations.length === 0 && !isDeclared(type)) {
+  const plan = planOperations(type, state, command, stamp);
+  if ('code' in plan) return plan;
+  const { operations, origins } = plan;
+  if (operations.length === 0 && !isDeclared(type) && !(command.kind === 'delete' && isRemovedType(type))) {
     const detail = `The release in this region does not declare ${type.name}, so clients can only read it here.`;
     return { kind: 'rejected', code: 'unknown_type', path: '', detail };
   }
@@ -98,13 +104,15 @@ export function decideChange(
   /** Field states after the previous operations, for later operations on the same field. */
   let newStates: Map<string, unknown> | undefined;
   const changes: FieldChange[] = [];
-  let hasEffect = false;
-  let at = -1;
-  for (const { field: name, ...operation } of command.operations) {
-    at += 1;
+  let hasEffect = origins !== undefined && operations.length === 0 && !exists;
+  let index = -1;
+  for (const { field: name, ...operation } of operations) {
+    index += 1;
+    const at = origins?.[index] ?? index;
+    const isClearing = operations[index] !== command.operations[at];
     const field = type.fields.get(name);
     const isInternal = field?.policy.internalOperations?.has(operation.op) === true;
-    if (field === undefined || (field.declaredIn && !field.disputedWith && !isInternal)) {
+    if (field === undefined || (field.declaredIn && !field.disputedWith && !isInternal && !isClearing)) {
       return {
         kind: 'rejected',
         code: 'unknown_field',
@@ -125,7 +133,12 @@ export function decideChange(
     }
     const from = newStates?.has(name) === true ? newStates : state.fields;
     const before: unknown = from.has(name) ? from.get(name) : policy.initial();
-    const decided = policy.decide(before, operation, decisionStamp);
+    // The client cannot read the siblings of a removed field.
+    const decided = policy.decide(
+      before,
+      operation,
+      isClearing ? { ...decisionStamp, hasObserved: true } : decisionStamp,
+    );
     if (decided.kind === 'rejected') {
       const detail = `Field '${name}': ${decided.detail}`;
       return { ...decided, detail, path: `/operations/${at}${decided.path}` };
@@ -133,10 +146,10 @@ export function decideChange(
     hasEffect ||=
       (!exists && !onlyRemoves(policy, decided.change)) ||
       !isNoop(policy, before, stampChange(commandStamp, decided.change, 'canonical'));
-    const next = findNextOn(command.operations, name, at + 1);
+    const next = findNextOn(operations, name, index + 1);
     if (next !== -1) {
       const after: unknown = policy.apply(before, stampChange(commandStamp, decided.change, 'canonical'));
-      if (after === needsRebuild) return rejectDependentOperation(`/operations/${next}`);
+      if (after === needsRebuild) return rejectDependentOperation(`/operations/${origins?.[next] ?? next}`);
       (newStates ??= new Map()).set(name, after);
     }
     changes.push({ field: name, policyVersion: policy.version, change: policy.writeChange(decided.change) });
@@ -157,6 +170,58 @@ function findUnread(
       withUnreadCopy.some((dot) => dot.actor === actor && dot.seq >= first && dot.seq <= last),
     mayRemove: deletes.some(isUnread),
   };
+}
+
+interface PlannedOperations {
+  readonly operations: readonly FieldOperation[];
+  /** For each operation, the position of the one in the command that it stands for. Absent: they are the same. */
+  readonly origins?: readonly number[];
+}
+
+/** Characters of the operations that clear fields in one command. With their event, they stay below its limit. */
+const clearingLengthMax = 200_000;
+
+/** Replaces `set` of the fields that the code does not declare. A large set or map is cleared in part, and needs further commands. */
+function planOperations(
+  { name: type, fields }: EntityType,
+  state: EntityState,
+  command: EntityCommand,
+  { dot, cluster = noClusterView }: EntityStamp,
+): PlannedOperations | RejectedCommand {
+  const isUndeclared = ({ field }: FieldOperation): boolean => fields.get(field)?.declaredIn !== undefined;
+  if (command.kind === 'delete' || !command.operations.some(isUndeclared))
+    return { operations: command.operations };
+  const reader = { actor: dot.actor, isStable: cluster.isStable };
+  const operations: FieldOperation[] = [];
+  const origins: number[] = [];
+  const cleared = new Set<string>();
+  let length = 0;
+  for (const [at, operation] of command.operations.entries()) {
+    const { field: name } = operation;
+    const field = fields.get(name);
+    const replaced =
+      field?.declaredIn && field.declared === undefined
+        ? replaceUndeclared(field, state.fields.get(name) ?? field.policy.initial(), operation, reader)
+        : undefined;
+    if (replaced === 'permanent') {
+      const detail = `${type}.${name} cannot be cleared, because its policy ${field?.policy.name} never goes back. Only a delete of the entity removes the value.`;
+      return { kind: 'rejected', code: 'invalid_value', path: `/operations/${at}/value`, detail };
+    }
+    if (replaced === undefined) {
+      operations.push(operation);
+      origins.push(at);
+    } else if (replaced.length > 0 && !cleared.has(name)) {
+      cleared.add(name);
+      const room = operationsMax - (command.operations.length - at - 1) - operations.length;
+      for (const [count, one] of replaced.slice(0, room).entries()) {
+        length += JSON.stringify(one).length;
+        if (count > 0 && length > clearingLengthMax) break;
+        operations.push({ ...one, field: name });
+        origins.push(at);
+      }
+    }
+  }
+  return { operations, origins };
 }
 
 function findNextOn(operations: readonly FieldOperation[], field: string, from: number): number {

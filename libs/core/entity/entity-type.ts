@@ -4,6 +4,7 @@ import { onlyRemoves, type AnyPolicy } from '../crdt/policy.js';
 import type { Event } from '../events/event.js';
 import type { PartitionRule } from '../events/sharding.js';
 import type { IndexDefinition } from './index-definition.js';
+import type { Shape } from './value-shape.js';
 
 /**
  * Effect of a delete on concurrent updates. `update-wins`: a delete removes only the updates that it had
@@ -20,6 +21,10 @@ export interface Field {
    * code has its schema: in these regions, as far as they are known.
    */
   readonly declaredIn?: readonly string[];
+  /** No release declares the field any more. It is still applied, and clients do not see it (`removed-fields.ts`). */
+  readonly isRemoved?: true;
+  /** What clients see of its values. Absent: everything. */
+  readonly shape?: Shape;
   /** How often the policy of the field was replaced, since two regions had declared different ones. Absent: never. */
   readonly revision?: number;
   /** The description of the policy that the code of this region declares, if it is not the one that is applied. */

@@ -11,6 +11,8 @@ export interface Declarations {
   /** As far as they are known. */
   readonly declaredIn: (field: string) => readonly string[];
   readonly isConfigured: (region: string) => boolean;
+  /** Asked for the fields that the code of this region does not declare. Default: none is. */
+  readonly isRemoved?: (field: string) => boolean;
 }
 
 /**
@@ -22,13 +24,14 @@ export interface Declarations {
 export function withDescription(
   declared: EntityType | undefined,
   description: TypeDescription,
-  { declaredIn, isConfigured }: Declarations,
+  { declaredIn, isConfigured, isRemoved }: Declarations,
 ): EntityType {
   const { name, schemaVersion, onDelete, consistency, partitionBy } = declared ?? description;
   const fields = new Map(declared?.fields);
   for (const [field, described] of Object.entries(description.fields)) {
     const applied = fieldOf(fields.get(field), described, declaredIn(field), isConfigured);
-    if (applied) fields.set(field, applied);
+    if (!applied) continue;
+    fields.set(field, !fields.has(field) && isRemoved?.(field) ? { ...applied, isRemoved: true } : applied);
   }
   const whole = { name, schemaVersion, onDelete, consistency, fields };
   return {

@@ -52,9 +52,10 @@ export function describeType(type: EntityType): TypeDescription {
   return partitionBy ? { ...whole, partitionBy: { idBefore: partitionBy.idBefore } } : whole;
 }
 
-/** A type for clients: also with the schemas of its values, and with the regions that declare a field which this one does not. */
+/** A type for clients: without its removed fields, with the schemas of its values, and with the regions that declare a field which this one does not. */
 export function describeForClients(type: EntityType) {
-  const fields = [...type.fields].map(([name, { policy, fallback = null, declaredIn }]) => {
+  const shown = [...type.fields].filter(([, { isRemoved }]) => !isRemoved);
+  const fields = shown.map(([name, { policy, fallback = null, declaredIn }]) => {
     const origin = declaredIn && { declaredIn: [...declaredIn] };
     return [name, { policy: policy.description, fallback, ...origin }] as const;
   });

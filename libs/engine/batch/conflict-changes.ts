@@ -92,6 +92,7 @@ function changeDetails(event: Event, field: string): Json {
     changes: event.changes
       .filter((change) => field === '*' || change.field === field)
       .map(({ change }) => change),
+    ...(field === '*' && { fields: event.changes.map((change) => change.field) }),
     wallMillis: event.time.wallMillis,
     counter: event.time.counter,
     caller: event.caller ?? null,

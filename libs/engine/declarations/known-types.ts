@@ -17,6 +17,7 @@ import type { ShardOwners } from '../executor/shard-owners.js';
 import type { EventLog } from '../ports/event-log.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { AppliedTypes } from './applied-types.js';
+import { FieldUsage } from './field-usage.js';
 
 export interface KnownTypesParts {
   readonly types: AppliedTypes;
@@ -47,6 +48,8 @@ export class KnownTypes {
   private readonly fieldsOfOthers = new Map<string, Map<string, ReadonlySet<string>>>();
   private readonly hashes = new WeakMap<EntityType, string>();
   private readonly knowledge: TypeKnowledge;
+  private readonly usage: FieldUsage;
+  private hasStarted = false;
   /** How often the database has returned descriptions that this process did not have. */
   private changes = 0;
   /** How many of these changes wait until the process owns no shard. */
@@ -54,11 +57,23 @@ export class KnownTypes {
 
   constructor(private readonly parts: KnownTypesParts) {
     this.knowledge = { declared: parts.types.declared, known: parts.types.ofUsers, stored: this.stored };
+    this.usage = new FieldUsage(parts.allRegions.filter((region) => region !== parts.region));
   }
 
   /** Stores what the code declares, and reads what the region has learned. @throws LogUnavailable */
-  start(): Promise<void> {
-    return this.storeAndUse([...this.parts.types.declared.values()].map(describeType));
+  async start(): Promise<void> {
+    await this.storeAndUse([...this.parts.types.declared.values()].map(describeType));
+    this.hasStarted = true;
+  }
+
+  /** To be called often: a field counts as removed some time after the last region has declared it. */
+  checkRemovals(nowMillis: number): void {
+    for (const name of this.usage.advance(nowMillis)) this.rebuild(name);
+  }
+
+  /** Another region has descriptions of these types that this process has not received. They may declare further fields. */
+  awaitDescriptions(names: readonly string[]): void {
+    for (const name of names) if (this.stored.has(name)) this.usage.mayChange(name);
   }
 
   /** Reads what other processes of the region have learned or declared. @throws LogUnavailable */
@@ -72,6 +87,8 @@ export class KnownTypes {
     const { accepted, added } = learnFromRegion(this.knowledge, region, descriptions);
     const ofRegion = getOrPut(this.declaredBy, region, () => new Map<string, ReadonlySet<string>>());
     for (const description of accepted) ofRegion.set(description.name, declaredFields(description));
+    for (const description of accepted) this.usage.described(region, description);
+    for (const { name } of added) this.usage.mayChange(name);
     if (added.length > 0) await this.storeAndUse(added);
     // Also if nothing was added: other regions may declare a field now.
     for (const description of accepted) {
@@ -158,6 +175,7 @@ export class KnownTypes {
 
   private apply(changed: readonly TypeDescription[]): void {
     for (const description of changed) {
+      if (this.hasStarted) this.usage.stored(this.stored.get(description.name), description);
       this.stored.set(description.name, description);
       this.rebuild(description.name);
     }
@@ -172,6 +190,7 @@ export class KnownTypes {
     const type = withDescription(types.declared.get(name), description, {
       isConfigured: (region) => allRegions.includes(region),
       declaredIn: (field) => this.regionsThatDeclare(name, field),
+      isRemoved: (field) => this.usage.isRemoved(description, field),
     });
     const before = types.ofUsers.get(name);
     const isEqual = before && this.hashOf(before) === this.hashOf(type) && sameRegions(before, type);
@@ -200,8 +219,9 @@ function declaredFields({ fields }: TypeDescription): ReadonlySet<string> {
 
 /** Whether the same regions declare the fields that this one does not, or declare them differently. */
 function sameRegions(one: EntityType, other: EntityType): boolean {
-  for (const [name, { declaredIn, disputedWith }] of one.fields) {
+  for (const [name, { declaredIn, disputedWith, isRemoved }] of one.fields) {
     const same = other.fields.get(name);
+    if (isRemoved !== same?.isRemoved) return false;
     if (declaredIn?.join() !== same?.declaredIn?.join()) return false;
     if (disputedWith?.join() !== same?.disputedWith?.join()) return false;
   }

@@ -76,6 +76,7 @@ export class PolicyAgreement {
     const { uncompared } = this.parts.results;
     this.silentMillis.delete(region);
     const wanted = this.compare(heartbeat);
+    this.parts.knownTypes.awaitDescriptions(wanted);
     if (wanted.length > 0 || this.changedTypes(heartbeat).length > 0) void this.learnFrom(heartbeat, wanted);
     if (uncompared.size === 0 || comparisons === undefined) return;
     // Its comparisons are valid for this process only if both know the same.
@@ -230,8 +231,9 @@ export class PolicyAgreement {
     return [...new Set([...this.refusedBy(region), ...this.disputesWith(region)])].sort();
   }
 
-  /** Accepts regions that could not be compared, and are silent. */
+  /** Accepts regions that could not be compared, and are silent. Also passes the time on to `KnownTypes`. */
   checkTimeout(nowMillis: number): void {
+    this.parts.knownTypes.checkRemovals(nowMillis);
     const { uncompared } = this.parts.results;
     if (uncompared.size === 0 && this.unverified.size === 0) return;
     const passedMillis = Math.min(nowMillis - (this.lastTickMillis ?? nowMillis), tickMillisMax);

@@ -607,3 +607,30 @@ it('a faulty region that describes ever more fields does not stop replication be
   expect(value?.title).toBe('goes on');
   expect(world.region('eu').types.get('note')?.fields.size).toBe(1_000);
 });
+
+describe('a field counts as removed', () => {
+  const isRemovedIn = (process: string): boolean =>
+    world.region(process).types.get('note')?.fields.get('tags')?.isRemoved === true;
+
+  it('at no time while one process of one region declares it, and in all regions after that', async () => {
+    releases.set('us#2', next);
+    await world.start('us', 2);
+    for (let step = 0; step < 100; step += 1) {
+      await world.clock.advance(100);
+      expect(regions.filter(isRemovedIn)).toEqual([]);
+    }
+    await world.run(world.region('us#2').stop());
+    await deploy('us', old);
+    await world.clock.advance(5_000);
+    expect(regions.filter(isRemovedIn)).toEqual(regions);
+  });
+
+  it('not in a region that starts while the only one that declares it is silent', async () => {
+    await deploy('us', next);
+    await everywhere();
+    world.links.isolate('us', regions);
+    await deploy('eu', old);
+    await world.clock.advance(15_000);
+    expect(regions.filter(isRemovedIn)).toEqual([]);
+  });
+});

@@ -8,7 +8,7 @@ import { createIdsFunction } from '../indexes/ids-function.js';
 import { ensureSchema, lockSchema } from '../migrate.js';
 import { jsonLiteral, literal, quoted, shortened } from '../sql-text.js';
 import { freshnessFunctions } from './freshness.js';
-import { columnExpression, type ColumnType, type ViewedField } from './view-columns.js';
+import { columnExpression, shapedExpression, type ColumnType, type ViewedField } from './view-columns.js';
 
 /** An entity type, as far as its view depends on it. */
 export interface ViewedType {
@@ -26,6 +26,9 @@ export function viewedType({ name, fields, indexes }: EntityType): ViewedType {
       policy: field.policy.description,
       unwritten: unwrittenValue(field),
       isLearned: field.declaredIn !== undefined,
+      isRemoved: field.isRemoved === true,
+      mayBeRemoved: field.declaredIn?.length === 0,
+      shape: field.shape,
     })),
   };
 }
@@ -60,10 +63,13 @@ const lockMillisMax = 20;
  * the stored value lacks shows what reads show.
  *
  * A view changes only when its type does, and keeps the rights of other roles. Views of other types are dropped.
+ *
+ * @param isSettled false while the process may not have heard the other regions: a field that may be removed then stays as it is
  */
 export async function createTypeViews(
   connections: Connections,
   types: readonly ViewedType[],
+  isSettled: boolean,
 ): Promise<TypeViews> {
   return connections.transaction(async (client) => {
     await lockSchema(client);
@@ -79,7 +85,12 @@ export async function createTypeViews(
         array(select array[attname::text, atttypid::regtype::text] from pg_attribute where attrelid = pg_class.oid) as columns
       from pg_class where relnamespace = 'atoll_data'::regnamespace and relkind = 'v'`);
     const existing = new Map(rows.map((row) => [row.view, row]));
-    const wanted = new Map(types.map((type) => [shortened(type.name), type]));
+    const wanted = new Map(
+      types
+        .map((type) => (isSettled ? type : withRemovalsOf(existing.get(shortened(type.name)), type)))
+        .filter(({ fields }) => fields.length === 0 || fields.some(({ isRemoved }) => !isRemoved))
+        .map((type) => [shortened(type.name), type]),
+    );
 
     const created: string[] = [];
     const kept: KeptView[] = [];
@@ -111,6 +122,14 @@ export async function createTypeViews(
     }
     return { created, kept };
   });
+}
+
+function withRemovalsOf(view: ExistingView | undefined, type: ViewedType): ViewedType {
+  const columns = new Map(view?.columns);
+  const fields = type.fields.map((field) =>
+    field.mayBeRemoved ? { ...field, isRemoved: !columns.has(shortened(field.name)) } : field,
+  );
+  return { ...type, fields };
 }
 
 /** A right of another role on a view, or on one of its columns. */
@@ -165,8 +184,8 @@ function columnsOf({ fields }: ViewedType): readonly string[] {
   return ['id', ...fields.filter(isColumn).map(({ name }) => shortened(name)), 'value'];
 }
 
-function isColumn({ name }: ViewedField): boolean {
-  return name !== 'id' && name !== 'value';
+function isColumn({ name, isRemoved }: ViewedField): boolean {
+  return !isRemoved && name !== 'id' && name !== 'value';
 }
 
 /** `offset 0` keeps Postgres from parsing the value again for each column. */
@@ -177,10 +196,18 @@ function queryOf(type: ViewedType, typesBefore: ReadonlyMap<string, ColumnType>)
     return `${expression} as ${quoted(column)},`;
   });
   const defaults = Object.fromEntries(type.fields.map(({ name, unwritten = null }) => [name, unwritten]));
+  const removed = type.fields
+    .filter(({ isRemoved }) => isRemoved)
+    .map(({ name }) => ` - ${literal(name)}::text`);
+  const shaped = type.fields.flatMap(({ name, shape }) => {
+    const expression = shape && shapedExpression(`(stored.value -> ${literal(name)})`, shape);
+    return expression ? [` || jsonb_build_object(${literal(name)}, ${expression})`] : [];
+  });
   return `
     select entity.id, ${columns.join(' ')} content.value
     from atoll.entity
-    cross join lateral (select ${jsonLiteral(defaults)} || atoll.parse_value(entity.value) as value offset 0) as content
+    cross join lateral (select ${jsonLiteral(defaults)} || atoll.parse_value(entity.value) as value offset 0) as stored
+    cross join lateral (select (stored.value${removed.join('')})${shaped.join('')} as value offset 0) as content
     where entity.type = ${literal(type.name)} and entity.value is not null and atoll.check_readable()`;
 }
 

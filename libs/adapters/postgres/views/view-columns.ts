@@ -1,5 +1,7 @@
 import { scalarTypeOf, type ScalarType } from '@atoll/core/crdt/scalar-type.js';
 import { isObject, type Json } from '@atoll/core/encoding/json.js';
+import { allowsEverything, type Shape } from '@atoll/core/entity/value-shape.js';
+import { literal } from '../sql-text.js';
 
 /** A field of an entity type, as far as its column depends on it. */
 export interface ViewedField {
@@ -10,6 +12,11 @@ export interface ViewedField {
   readonly unwritten?: Json;
   /** True if the code of this region does not declare the field. Then its schema is unknown. */
   readonly isLearned?: boolean;
+  /** True if no release declares it any more. The view leaves it out. */
+  readonly isRemoved?: boolean;
+  /** True if no region is known to declare it. */
+  readonly mayBeRemoved?: boolean;
+  readonly shape?: Shape | undefined;
 }
 
 export type ColumnType = 'bigint' | 'numeric' | 'text' | 'boolean' | 'jsonb';
@@ -75,4 +82,27 @@ function columnTypeOf({ policy, isLearned }: ViewedField, typeBefore: ColumnType
     return accepted === undefined ? 'jsonb' : scalarColumns[accepted.type];
   }
   return (typeof policy.name === 'string' ? policyColumns[policy.name] : undefined) ?? 'jsonb';
+}
+
+/** As `inShape`, for the SQL expression of a `jsonb`. */
+export function shapedExpression(value: string, shape: Shape, depth = 0): string {
+  if (allowsEverything(shape)) return value;
+  const { keys = new Map<string, Shape>(), others, items } = shape;
+  const part = `part${depth}`;
+  const inner = (of: Shape): string => shapedExpression(`${part}.value`, of, depth + 1);
+  const cases: string[] = [];
+  if (shape.keys ?? others) {
+    const byKey = [...keys].map(([key, of]) => `when ${part}.key = ${literal(key)} then ${inner(of)}`);
+    const kept = others
+      ? ''
+      : `where ${part}.key = any (array[${[...keys.keys()].map(literal).join()}]::text[])`;
+    const shaped =
+      byKey.length > 0 ? `case ${byKey.join(' ')} else ${inner(others ?? {})} end` : inner(others ?? {});
+    cases.push(`when 'object' then (select coalesce(jsonb_object_agg(${part}.key, ${shaped}), '{}')
+      from jsonb_each(${value}) as ${part} ${kept})`);
+  }
+  if (items)
+    cases.push(`when 'array' then (select coalesce(jsonb_agg(${inner(items)} order by ${part}.ordinality), '[]')
+      from jsonb_array_elements(${value}) with ordinality as ${part})`);
+  return `case jsonb_typeof(${value}) ${cases.join(' ')} else ${value} end`;
 }

@@ -1,0 +1,97 @@
+import { pageSizeMax } from '@atoll/api/limits.js';
+import type { EntityTypeDescription, FieldOperation, ListedEntity } from '@atoll/api/types.js';
+import { newMutationId, RequestRefused } from '@atoll/client';
+import type { RegionClient } from '@atoll/client/admin';
+import { retryRead } from '@atoll/client/internal';
+import { difference } from './difference.js';
+
+export interface ClearOptions {
+  readonly region: RegionClient;
+  readonly typeName: string;
+  /** `undefined`: the type is removed, and its entities are deleted. */
+  readonly type: EntityTypeDescription | undefined;
+  /** Empty: all. */
+  readonly fields: readonly string[];
+  readonly applies: boolean;
+}
+
+export interface ClearResult {
+  /** Entities with something to clear. */
+  readonly found: number;
+  /** The same by field. */
+  readonly byField: Readonly<Record<string, number>>;
+  readonly refused: number;
+  /** The id of the first entity that was refused, with the reason. */
+  readonly refusal: string | null;
+}
+
+const concurrentEntitiesMax = 16;
+
+/**
+ * Reads all entities of a type once, and clears what reads do not show of these fields. An entity that changes meanwhile is left
+ * to the next pass, and so is the rest of a very large set or map.
+ *
+ * @throws RequestRefused, NoResponse
+ */
+export async function clearRemoved(options: ClearOptions): Promise<ClearResult> {
+  const { region, typeName, type, fields, applies } = options;
+  const session = await retryRead(() => region.barrier());
+  const result = {
+    found: 0,
+    byField: {} as Record<string, number>,
+    refused: 0,
+    refusal: null as string | null,
+  };
+  const handle = async (entity: ListedEntity): Promise<void> => {
+    const names = Object.keys(entity.removed ?? {}).filter(
+      (name) => fields.length === 0 || fields.includes(name),
+    );
+    if (type !== undefined && names.length === 0) return;
+    result.found += 1;
+    for (const name of names) result.byField[name] = (result.byField[name] ?? 0) + 1;
+    try {
+      if (applies) await clearEntity(options, entity, names);
+    } catch (error) {
+      if (!(error instanceof RequestRefused) || error.retryable) throw error;
+      if (error.code === 'precondition_failed') return;
+      if (error.code === 'permission_denied') throw error;
+      result.refused += 1;
+      result.refusal ??= `${JSON.stringify(entity.id)}: ${error.message}`;
+    }
+  };
+  let after: string | undefined;
+  do {
+    const query = { after, limit: pageSizeMax, removed: true };
+    const { entities, next } = await retryRead(() => region.list(typeName, query, { session }));
+    for (let at = 0; at < entities.length; at += concurrentEntitiesMax)
+      await Promise.all(entities.slice(at, at + concurrentEntitiesMax).map(handle));
+    after = next ?? undefined;
+  } while (after !== undefined);
+  return result;
+}
+
+async function clearEntity(
+  { region, type }: ClearOptions,
+  entity: ListedEntity,
+  names: readonly string[],
+): Promise<void> {
+  const { value, removed = {}, version } = entity;
+  let ifMatch = version;
+  const send = (operations?: readonly FieldOperation[]) => {
+    const options = { mutationId: newMutationId(region.region), ifMatch };
+    return retryRead(() =>
+      operations
+        ? region.change(entity, { operations, observed: version }, options)
+        : region.remove(entity, options),
+    );
+  };
+  if (type === undefined) return void (await send());
+  // A declared field is written again as reads show it.
+  const declared = names.filter((name) => Object.hasOwn(type.fields, name));
+  const wanted = Object.fromEntries(declared.map((name) => [name, value?.[name] ?? null]));
+  const changes = [
+    ...difference(type, removed, { value: wanted, movesUnits: false }).changes,
+    ...names.filter((name) => !declared.includes(name)).map((field) => [{ field, op: 'set', value: null }]),
+  ];
+  for (const operations of changes) ifMatch = (await send(operations)).version;
+}

@@ -1,0 +1,237 @@
+import { randomUUID } from 'node:crypto';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { z } from 'zod';
+import type { FieldOperation } from '@atoll/api/types.js';
+import { buildProgram } from '@atoll/cli/program.js';
+import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
+import {
+  addWinsMap,
+  addWinsSet,
+  counter,
+  defineAtoll,
+  entity,
+  flag,
+  lastWriterWins,
+  maxRegister,
+  multiValue,
+  text,
+  type Atoll,
+} from '@atoll/schema';
+import { sendRequest } from './http-client.js';
+import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
+
+/** Everything that must disappear contains this word. */
+const secret = 'secret';
+
+const kept = { name: lastWriterWins(z.string()), mobile: lastWriterWins(z.string()) };
+const indexes = { byName: { by: ['name'] } } as const;
+const place = z.strictObject({ city: z.string() });
+const placeBefore = place.extend({ street: z.string() });
+const before = defineAtoll({
+  entities: {
+    customer: entity({
+      fields: {
+        ...kept,
+        address: lastWriterWins(placeBefore),
+        phone: lastWriterWins(z.string()),
+        nickname: multiValue(z.string()),
+        devices: addWinsSet(z.string()),
+        contacts: addWinsMap(lastWriterWins()),
+        notes: text(),
+        visits: counter(),
+        agrees: flag({ concurrent: 'enable-wins' }),
+        age: maxRegister(),
+      },
+      indexes,
+    }),
+    survey: entity({ fields: { answer: lastWriterWins() } }),
+  },
+});
+const after = defineAtoll({
+  entities: { customer: entity({ fields: { ...kept, address: lastWriterWins(place) }, indexes }) },
+});
+
+type Region = 'us' | 'eu';
+const regions = ['us', 'eu'] as const;
+const patient = { timeout: apiServerStartMillisMax };
+const ann = { type: 'customer', id: 'ann' };
+let servers: MemoryApiServers;
+const at = {} as Record<Region, RegionClient>;
+
+async function connect(region: Region): Promise<void> {
+  at[region]?.close();
+  at[region] = createRegionClient({ region, url: (await servers.listen(region)).base });
+  await vi.waitFor(async () => expect(await at[region].isReady()).toBe(true), patient);
+}
+
+async function deploy(region: Region, declaration: Atoll): Promise<void> {
+  await servers.restart(region, declaration);
+  await connect(region);
+}
+
+const converged = () => awaitConvergence([at.us, at.eu], apiServerStartMillisMax);
+const set = (field: string, value: unknown) => ({ field, op: 'set', value }) as FieldOperation;
+const change = (region: Region, id: string, operations: readonly FieldOperation[], type = 'customer') =>
+  at[region].change({ type, id }, { operations }, { mutationId: randomUUID() });
+const patch = (region: Region, body: unknown) =>
+  sendRequest(at[region].url, {
+    method: 'PATCH',
+    url: '/v1/entities/customer/ann',
+    body: JSON.stringify(body),
+  });
+const valueIn = async (region: Region) => (await at[region].read(ann)).value;
+
+async function atoll(...args: string[]): Promise<{ readonly code: number; readonly out: string }> {
+  const result = { code: -1, out: '' };
+  const program = buildProgram({
+    streams: { out: (line) => void (result.out += line), err: () => undefined },
+    signalExitCode: () => undefined,
+    onExit: (code) => (result.code = code),
+  });
+  await program.parseAsync([...args, '--endpoint', `us=${at.us.url}`], { from: 'user' });
+  return result;
+}
+
+/** What a form has read before the removal, of its registers. */
+const form = { name: 'Ann', phone: secret };
+
+beforeAll(async () => {
+  servers = await MemoryApiServers.started([], { us: before, eu: before });
+  for (const region of regions) await connect(region);
+  await change('us', 'ann', [
+    set('name', 'Ann'),
+    set('phone', secret),
+    set('address', { city: 'Oslo', street: secret }),
+    { field: 'contacts', op: 'at', key: secret, then: { op: 'set', value: 1 } },
+    { field: 'notes', op: 'splice', index: 0, delete: 0, insert: secret },
+    { field: 'visits', op: 'increment', by: 3 },
+    { field: 'agrees', op: 'enable' },
+    { field: 'age', op: 'raise', value: 40 },
+  ]);
+  // More elements than one event can remove.
+  for (const from of [0, 600]) {
+    const elements = Array.from({ length: 600 }, (_, index) => `${secret} ${from + index}`);
+    await change(
+      'us',
+      'ann',
+      elements.map((element) => ({ field: 'devices', op: 'add', element })),
+    );
+  }
+  await change('us', 'bob', [set('name', 'Bob'), set('phone', `${secret} of Bob`)]);
+  await change('us', '1', [set('answer', secret)], 'survey');
+  await converged();
+  servers.cut();
+  for (const region of regions) await change(region, 'ann', [set('nickname', `${secret} ${region}`)]);
+  await at.us.remove({ type: 'customer', id: 'bob' }, { mutationId: randomUUID() });
+  await change('eu', 'bob', [set('name', 'Bobby'), set('phone', `new ${secret}`)]);
+  servers.heal();
+  await converged();
+}, apiServerStartMillisMax);
+afterAll(async () => {
+  for (const client of Object.values(at)) client.close();
+  await servers?.stop();
+});
+
+/** In this order: the steps of docs/reference/deploys.md. */
+describe('a field is renamed, and fields, a nested property and a type are removed:', () => {
+  it('export and import copy the old field into the new one', async ({ onTestFinished }) => {
+    const directory = await mkdtemp(join(tmpdir(), 'atoll-rename-'));
+    onTestFinished(() => rm(directory, { recursive: true }));
+    const lines = (await atoll('export', 'customer')).out.trim().split('\n');
+    const copies = lines
+      .map((line) => JSON.parse(line) as { id: string; value: { phone: string } })
+      .map(({ id, value }) => JSON.stringify({ id, value: { mobile: value.phone.replace(secret, 'copy') } }));
+    await writeFile(join(directory, 'copies.jsonl'), copies.join('\n'));
+    expect((await atoll('import', 'customer', join(directory, 'copies.jsonl'), '--update')).code).toBe(0);
+    expect(await valueIn('us')).toMatchObject({ mobile: 'copy' });
+  });
+
+  it('while a region declares them, all show them, and accept what a form has read', async () => {
+    await deploy('us', after);
+    await expect.poll(() => valueIn('us')).toMatchObject({ phone: secret, visits: 3 });
+    expect((await patch('us', await valueIn('us'))).status).toBe(200);
+    expect((await patch('us', { phone: 'other' })).body).toMatchObject({ code: 'unknown_field' });
+    expect((await atoll('clear', 'customer', 'phone', '--apply')).code).toBe(5);
+    await converged();
+    await change('eu', 'ann', [set('address', { city: 'Bergen', street: secret })]);
+    await converged();
+  });
+
+  it('after the last region, no response has them', async () => {
+    await deploy('eu', after);
+    for (const region of regions) {
+      const client = at[region];
+      await expect
+        .poll(() => valueIn(region))
+        .toEqual({ name: 'Ann', mobile: 'copy', address: { city: 'Bergen' } });
+      await expect.poll(async () => (await client.types()).map(({ name }) => name)).toEqual(['customer']);
+      const { conflicts } = await client.conflicts({});
+      expect(conflicts.map(({ field }) => field)).toEqual(['*']);
+      expect((await client.read(ann)).conflicts).toEqual([]);
+      const last = await change(region, 'last', [set('name', region)]);
+      const notices = [];
+      const feed = await client.changes({ after: 'beginning' });
+      for await (const notice of feed) {
+        notices.push(notice);
+        const ids = new Set(notices.map(({ id }) => id));
+        if (ids.has('ann') && ids.has('bob') && notices.some(({ dot }) => dot === last.dot)) break;
+      }
+      feed.stop();
+      const responses = await Promise.all([
+        client.types(),
+        client.list('customer', {}),
+        vi.waitFor(() => client.query('customer', { index: 'byName', where: { name: 'Ann' } }), patient),
+        client.history(ann, {}),
+        client.readPast(ann, { at: new Date().toISOString() }),
+        client.listChanged('customer', { since: new Date(0).toISOString() }),
+        client.conflictSummary(),
+        client.conflict(conflicts[0]!.id),
+        atoll('export', 'customer'),
+      ]);
+      expect(JSON.stringify([responses, conflicts, notices])).not.toMatch(/secret|phone|nickname|survey/);
+      await expect(client.read({ type: 'survey', id: '1' })).rejects.toMatchObject({ code: 'unknown_type' });
+    }
+  });
+
+  it('a form that was opened before can be sent, and a new value is refused', async () => {
+    expect((await patch('eu', form)).body).toMatchObject({ changed: false });
+    expect((await patch('eu', { phone: secret })).body).toMatchObject({ changed: false });
+    expect((await patch('eu', { name: 'Ann', phone: 'other' })).body).toMatchObject({
+      code: 'unknown_field',
+      errors: [{ path: '/phone', detail: expect.stringContaining('was removed') as string }],
+    });
+    expect((await patch('eu', { age: null })).body).toMatchObject({ code: 'invalid_value' });
+    await converged();
+  });
+
+  it('atoll clear empties them in all regions, so that a rollback shows nothing of them', async () => {
+    const fields = ['address', 'phone', 'nickname', 'devices', 'contacts', 'notes', 'visits', 'agrees'];
+    expect((await atoll('clear', 'customer')).out).toContain('customer.phone: in 2 entities');
+    expect((await atoll('clear', 'customer', '--apply')).code).toBe(2);
+    expect(await atoll('clear', 'customer', ...fields, '--apply')).toMatchObject({ code: 0 });
+    expect(await atoll('clear', 'customer', 'age', '--apply')).toMatchObject({ code: 1 });
+    expect(await atoll('clear', 'survey', '--apply')).toEqual({
+      code: 0,
+      out: 'survey.answer: in 1 entity\n1 entity deleted, 0 left\n',
+    });
+    await converged();
+    await deploy('eu', before);
+    expect(await valueIn('eu')).toEqual({
+      name: 'Ann',
+      mobile: 'copy',
+      address: { city: 'Bergen' },
+      phone: null,
+      nickname: null,
+      devices: [],
+      contacts: {},
+      notes: '',
+      visits: 0,
+      agrees: false,
+      age: 40,
+    });
+    expect((await at.eu.list('survey', {})).entities).toEqual([]);
+  });
+});
