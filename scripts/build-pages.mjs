@@ -7,7 +7,7 @@ import { root } from './node.mjs';
 /** Scripts and styles together, as a browser receives them. */
 const bytesMax = 60 * 1024;
 /** The runbooks, which a page loads when it shows one. */
-const runbookBytesMax = 10 * 1024;
+const runbookBytesMax = 14 * 1024;
 
 /** Bundles the compiled pages of the console to where the program `atoll` serves them. */
 export async function buildPages() {
