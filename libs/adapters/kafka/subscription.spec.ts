@@ -1,0 +1,23 @@
+import { setImmediate } from 'node:timers/promises';
+import { expect, it } from 'vitest';
+import { platformaticDriver } from './platformatic/platformatic-driver.js';
+import type { KafkaSettings } from './settings.js';
+import { KafkaSubscription } from './subscription.js';
+
+it('a subscription stops without waiting for a reader that is being opened', async () => {
+  const subscription = new KafkaSubscription({
+    driver: platformaticDriver({ clientId: 'test' } as KafkaSettings),
+    system: undefined,
+    region: 'us',
+    cluster: { brokers: ['127.0.0.1:1'] },
+    topics: [{ name: 'events', partitions: 1, replicationFactor: 1, config: {} }],
+    offsets: [],
+    isRestored: false,
+    deliver: () => Promise.resolve(),
+    log: () => undefined,
+    watch: undefined,
+  });
+  void subscription.start();
+  await setImmediate();
+  expect(await Promise.race([subscription.stop(), setImmediate('still waiting')])).toBeUndefined();
+});
