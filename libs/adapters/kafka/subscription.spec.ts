@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { platformaticDriver } from './platformatic/platformatic-driver.js';
@@ -5,11 +7,13 @@ import type { KafkaSettings } from './settings.js';
 import { KafkaSubscription } from './subscription.js';
 
 it('a subscription stops without waiting for a reader that is being opened', async () => {
+  const silent = createServer().listen(0, '127.0.0.1');
+  await once(silent, 'listening');
   const subscription = new KafkaSubscription({
     driver: platformaticDriver({ clientId: 'test' } as KafkaSettings),
     system: undefined,
     region: 'us',
-    cluster: { brokers: ['127.0.0.1:1'] },
+    cluster: { brokers: [`127.0.0.1:${(silent.address() as AddressInfo).port}`] },
     topics: [{ name: 'events', partitions: 1, replicationFactor: 1, config: {} }],
     offsets: [],
     isRestored: false,
@@ -18,6 +22,9 @@ it('a subscription stops without waiting for a reader that is being opened', asy
     watch: undefined,
   });
   void subscription.start();
-  await setImmediate();
-  expect(await Promise.race([subscription.stop(), setImmediate('still waiting')])).toBeUndefined();
+  const [socket] = (await once(silent, 'connection')) as [Socket];
+  const result = await Promise.race([subscription.stop(), setImmediate('still waiting')]);
+  socket.destroy();
+  silent.close();
+  expect(result).toBeUndefined();
 });
