@@ -67,7 +67,8 @@ export async function errorOfStream(stream: IncomingMessage, name: string): Prom
 function problemIn(text: string): RequestRefused | undefined {
   try {
     const problem = parseJson(text) as Problem | null;
-    return typeof problem?.code === 'string' ? new RequestRefused(problem) : undefined;
+    const isProblem = typeof problem?.code === 'string' && typeof problem.retryable === 'boolean';
+    return isProblem ? new RequestRefused(problem) : undefined;
   } catch {
     return undefined;
   }

@@ -1,4 +1,3 @@
-import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
@@ -38,8 +37,8 @@ export function buildExecutor(
     knownTypes,
     consumerOffsets,
     links,
-    processRequests,
     knowledge,
+    onMoved,
     onDatabaseChange,
   }: {
     readonly owned: OwnedShards;
@@ -48,8 +47,8 @@ export function buildExecutor(
     readonly knownTypes: TypeLearning;
     readonly consumerOffsets: { save(): Promise<void> };
     readonly links: LinkDelays;
-    readonly processRequests: ProcessRequests;
     readonly knowledge: RegionKnowledge;
+    readonly onMoved: () => void;
     readonly onDatabaseChange: (change: DatabaseChange) => void;
   },
   listener: ShardListener,
@@ -80,8 +79,8 @@ export function buildExecutor(
     owners,
     horizon,
     listener,
-    processRequests,
     knownTypes,
+    onMoved,
     onDatabaseChange,
   });
   return {

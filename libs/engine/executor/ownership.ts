@@ -9,7 +9,6 @@ import type { WorkQueue } from './work-queue.js';
 import { createShardState } from '../shard/shard-state.js';
 import type { ShardListener } from './shard-listener.js';
 import type { ShardOwners } from './shard-owners.js';
-import type { ProcessRequests } from '../protocol/process-requests.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { TypeLearning } from './batch-loader.js';
@@ -28,7 +27,8 @@ export interface OwnershipParts {
   readonly owners: ShardOwners;
   readonly horizon: MutationHorizon;
   readonly listener: ShardListener;
-  readonly processRequests: Pick<ProcessRequests, 'notify'>;
+  /** This process has released shards or taken some over. The others would notice that only with their next renewal. */
+  readonly onMoved: () => void;
   readonly knownTypes: Pick<TypeLearning, 'readStored'>;
   /** The database is another one, or may be. It may be called several times for the same change. */
   readonly onDatabaseChange: (change: DatabaseChange) => void;
@@ -143,7 +143,7 @@ export class Ownership {
     const leases = this.leasesOf(workQueue.owned());
     for (const { shard } of leases) listener.lost(shard);
     await log.release(leases, this.process.id);
-    if (leases.length > 0) this.announceMove();
+    if (leases.length > 0) this.parts.onMoved();
     owners.update(await log.owners(), clock.monotonicMillis());
     return true;
   }
@@ -206,16 +206,10 @@ export class Ownership {
     const released = this.leasesOf(plan.release);
     for (const { shard } of released) this.parts.listener.lost(shard);
     if (released.length > 0) await log.release(released);
-    if (workQueue.ownedCount !== ownedBefore) this.announceMove();
+    if (workQueue.ownedCount !== ownedBefore) this.parts.onMoved();
     if (plan.take.length > 0 || released.length > 0)
       this.parts.owners.update(await log.owners(), clock.monotonicMillis());
     return plan.take.length > 0;
-  }
-
-  /** Otherwise the other processes would notice it only with their next renewal, and commands would wait for that. */
-  private announceMove(): void {
-    const { owners, processRequests } = this.parts;
-    for (const address of owners.siblings) processRequests.notify(address, { kind: 'moved' });
   }
 
   private noteAddresses(live: readonly ProcessRow[]): void {

@@ -221,8 +221,10 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
       knownTypes: declarations.knownTypes,
       consumerOffsets: replication.consumerOffsets,
       links,
-      processRequests,
       knowledge,
+      onMoved() {
+        for (const address of owners.siblings) processRequests.notify(address, { kind: 'moved' });
+      },
       onDatabaseChange: listener.onDatabaseChange,
     },
     subscribers,
