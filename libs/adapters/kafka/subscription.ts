@@ -113,7 +113,7 @@ export class KafkaSubscription implements Subscription {
   }
 
   async #readUntilStopped(): Promise<void> {
-    const { region, watch } = this.#options;
+    const { region, topics, watch } = this.#options;
     let hasFailed = false;
     while (!this.#isStopped) {
       let open: OpenReader | undefined;
@@ -122,8 +122,9 @@ export class KafkaSubscription implements Subscription {
         const ended = new Promise<ReaderEnd>((resolve) => (this.#endReader = resolve));
         const fetched = Promise.withResolvers<undefined>();
         open = await this.#openReader(() => fetched.resolve(undefined));
-        // A cluster that refuses each fetch still lets a reader open.
-        if (!hasFailed || (await Promise.race([ended, fetched.promise])) === undefined) {
+        // A cluster that refuses each fetch still lets a reader open. A region without peers fetches nothing.
+        const needsFetch = hasFailed && topics.length > 0;
+        if (!needsFetch || (await Promise.race([ended, fetched.promise])) === undefined) {
           this.#isReading = true;
           this.#onFirstRead();
           watch?.succeeded(region, 'read');

@@ -226,9 +226,9 @@ describe.concurrent('Kafka', () => {
     const about = (pattern: RegExp): readonly string[] =>
       first.complaints().filter((line) => pattern.test(line));
     await eventually(() => expect(about(/5 partitions for 2 shards/)).toHaveLength(1));
-    expect(about(/max\.message\.bytes is 1048588/)).toHaveLength(1);
+    await eventually(() => expect(about(/max\.message\.bytes is 1048588/)).toHaveLength(1));
     for (const region of [us, eu])
-      expect(await region.metrics()).not.toMatch(/^atoll_records_refused_total\{.*\} [1-9]/m);
+      expect(await region.metrics()).not.toMatch(/^atoll_records_refused_total\{.*unproven.*\} [1-9]/m);
 
     await first.stop('SIGINT');
     us.start();

@@ -38,8 +38,8 @@ describe('the problems of a cluster', () => {
     expect(state.reported(10_000)[0]?.problem).toMatch(/cannot read: timed out$/);
     state.checked([found('rights', 'error')], 10_000);
     expect(causes(state, 10_000)).toEqual(['rights']);
-    state.checked([], 40_000);
-    expect(causes(state, 40_000)).toEqual([]);
+    state.checked([], 12_000);
+    expect(causes(state, 12_000)).toEqual([]);
   });
 
   it('name a refused record once, and end when the setting is corrected', () => {

@@ -49,6 +49,10 @@ export class ClusterState {
     );
     this.#checkedMillis = nowMillis;
     for (const { cause } of findings) this.#incidents.delete(cause);
+    // Requests recover a moment after their cause has ended. That is no further problem.
+    if (findings.some(isBlocking))
+      for (const [operation, failure] of this.#failures)
+        this.#failures.set(operation, { ...failure, sinceMillis: nowMillis });
   }
 
   failed(operation: Operation, error: unknown, nowMillis: number): void {
