@@ -1,5 +1,5 @@
-# The service of one region. Settings come from the environment (docs/reference/settings.md). The image has no entity types:
-# mount the file that `atoll build` makes of your declaration, and name it in ATOLL_CONFIG.
+# The service of one region. The image has no settings and no entity types: mount them, and add `--settings FILE`
+# (docs/reference/deployment.md).
 FROM debian:bookworm-slim AS tools
 RUN apt-get update \
   && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl \

@@ -55,11 +55,12 @@ This page is generated from the program. To update it, run \`npm run test:one --
 `;
 
 /** Options that the introduction explains. */
-const common: ReadonlySet<string> = new Set(['--port-base', '--endpoint', '--system', '--token', '--region']);
+const common: ReadonlySet<string> = new Set(['--port-base', '--endpoint', '--token', '--region']);
 
-/** `--settings` of a command without endpoints is another file. */
+/** In a command without endpoints, `--settings` and `--system` have another meaning. */
 function isCommon({ long = '' }: Option, { options }: Command): boolean {
-  return common.has(long) || (long === '--settings' && options.some((one) => one.long === '--endpoint'));
+  const hasEndpoints = options.some((one) => one.long === '--endpoint');
+  return common.has(long) || (hasEndpoints && ['--settings', '--system'].includes(long));
 }
 
 /** The page docs/reference/cli.md: all commands with their options. */

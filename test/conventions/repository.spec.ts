@@ -25,7 +25,7 @@ describe('a source file that ESLint does not read', () => {
 
 describe('a name', () => {
   const conventional =
-    /^(README|LICENSE|NOTICE|CHANGELOG|CONTRIBUTING|SECURITY|Dockerfile|Chart\.yaml|_helpers\.tpl)/;
+    /^(README|LICENSE|NOTICE|CHANGELOG|CONTRIBUTING|SECURITY|Dockerfile|Chart\.yaml|NOTES\.txt|_helpers\.tpl)/;
   const upperCaseDoc = /^docs\/[A-Z-]+\.md$/;
   const kebab = /^\.?[a-z0-9]+(-[a-z0-9]+)*(\.[a-z0-9]+(-[a-z0-9]+)*)*$/;
 

@@ -95,7 +95,7 @@ describe('atoll init', () => {
     expect(later.out).not.toContain('Fill in');
     expect(later.err).toMatch(/operator\.yaml keeps its endpoints\.us/);
     await expectOneSystem(['us', 'eu']);
-    expect(textOf('us/settings.yaml')).toContain('# mine');
+    expect(textOf('us/settings.yaml')).toMatch(/# mine\n\n# The admin address/);
     expect(certificateOf('us').checkHost('by-hand.test')).toBeDefined();
   });
 
@@ -165,6 +165,17 @@ describe('atoll init', () => {
     expect(certificateOf('us').serialNumber).not.toBe(earlier.serialNumber);
     expect(certificateOf('us').subjectAltName).toBe(earlier.subjectAltName);
     expect([keys(), textOf('eu/secrets/cert.pem')]).toEqual([before, foreign.cert]);
+    await settingsOf('us');
+  });
+
+  it('signs with a new CA once its certificate is appended and its key is in place', async () => {
+    await init(two);
+    await init(`--regions us --dir ${join(dir, 'next')}`);
+    for (const file of ['ca.pem', 'us/secrets/ca.pem', 'eu/secrets/ca.pem'])
+      edit(file, /$/, textOf('next/ca.pem'));
+    writeFileSync(join(dir, 'secrets/ca-key.pem'), textOf('next/secrets/ca-key.pem'));
+    expect(await init('--renew')).toMatchObject({ code: 0, err: '' });
+    writeFileSync(join(dir, 'us/secrets/ca.pem'), textOf('next/ca.pem'));
     await settingsOf('us');
   });
 

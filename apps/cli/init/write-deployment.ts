@@ -11,7 +11,7 @@
  */
 import { createPublicKey, generateKeyPairSync, randomBytes } from 'node:crypto';
 import { isIPv6 } from 'node:net';
-import { isCollection, isMap, type Document } from 'yaml';
+import { isCollection, isMap, Scalar, type Document } from 'yaml';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { DeploymentFolder, formatYaml, parseYamlObject } from './deployment-folder.js';
 import { checkName, type InitRequest } from './init-request.js';
@@ -265,8 +265,9 @@ function fill(document: Document, path: readonly string[], values: readonly stri
   const parent = document.getIn(parentPath, true);
   if (!isMap(parent)) throw refusal(`the setting ${parentPath.join('.')} must have one line per region`);
   parent.flow = false;
-  const [first = '', ...further] = values ?? [];
-  parent.set(path.at(-1), further.length === 0 ? first : document.createNode(values, { flow: true }));
+  const value = values?.length === 1 ? values[0] : values;
+  const empty = Object.assign(new Scalar(''), { type: Scalar.QUOTE_SINGLE });
+  parent.set(path.at(-1), value === undefined ? empty : document.createNode(value, { flow: true }));
   return true;
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { parse, parseAllDocuments } from 'yaml';
+import { parse } from 'yaml';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import { readSettings } from './read-settings.js';
 import { settingDefinitions } from './settings.js';
@@ -108,37 +108,5 @@ describe('docker-compose.yml', () => {
     } finally {
       rmSync(folder, { recursive: true });
     }
-  });
-});
-
-describe('the Kubernetes example in docs/reference/deployment.md', () => {
-  interface Resource {
-    readonly kind: string;
-    readonly stringData: Variables;
-    readonly spec: {
-      readonly template: {
-        readonly spec: {
-          readonly containers: readonly {
-            readonly env: readonly { readonly name: string; readonly value?: string }[];
-          }[];
-        };
-      };
-    };
-  }
-  const example = /```yaml\n([\s\S]*?)```/.exec(textOf('docs/reference/deployment.md'))?.[1] ?? '';
-  const resources = parseAllDocuments(example).map((document) => document.toJS() as Resource);
-  const find = (kind: string): Resource | undefined => resources.find((one) => one.kind === kind);
-
-  it('has valid settings', async () => {
-    const [container] = find('Deployment')?.spec.template.spec.containers ?? [];
-    const own = Object.fromEntries(container?.env.map(({ name, value = '' }) => [name, value]) ?? []);
-    const variables = { ...ofImage, ...find('Secret')?.stringData, ...own };
-    expect(unknownOf(variables)).toEqual([]);
-    const advertise = own['ATOLL_ADVERTISE']?.replace('$(POD_IP)', '10.0.0.7');
-    const secrets = { ...keyEnvironment('us', createRegionKeys(['us', 'eu'])), ATOLL_TOKENS: tokens };
-    expect(await readSettings({ ...variables, ...secrets, ATOLL_ADVERTISE: advertise })).toMatchObject({
-      region: 'us',
-      advertise: '10.0.0.7:7420',
-    });
   });
 });

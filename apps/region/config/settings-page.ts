@@ -85,25 +85,19 @@ need a restart. If a file is invalid, the old secrets stay valid, and the log na
 
 ## Certificates
 
-With \`ATOLL_TLS\`, a process accepts only TLS connections, and uses TLS for its calls to other processes.
+With \`ATOLL_TLS\`, a process accepts only TLS connections, and uses TLS for its calls to other processes. \`atoll init\` writes
+a CA and certificates, and [renews them](deployment.md#renew-the-certificates). Your own must follow these rules:
 
 - **The certificate of a region** has the DNS name \`REGION.atoll.internal\` in \`subjectAltName\`, for example \`us.atoll.internal\`, and the
   names that clients use. It must be valid for servers and for clients. All processes of the region use it.
 - **The CA** is your own, and signs the certificates of all regions. Calls from another region need its certificate; calls of clients need none.
   For a certificate of a public CA, use a TLS proxy for clients.
-- **Clients** must trust the CA. For \`atoll\` and \`@atoll/client\`, set \`NODE_EXTRA_CA_CERTS=/etc/atoll/ca.pem\` and use \`https://\` addresses.
+- **Clients** must trust the CA. For \`@atoll/client\`, and for \`atoll\` without \`--settings\`, set \`NODE_EXTRA_CA_CERTS=/etc/atoll/ca.pem\` and use \`https://\` addresses.
 - **To replace a certificate**, write the new files and send SIGHUP. New connections use it; existing ones continue.
 - **To replace the CA**, first append the new one to the file \`ca\` in all regions, then replace the certificates, then remove the old CA.
+  With \`atoll init\`: create another system in an empty \`--dir\`, append its \`ca.pem\` to each of yours, and deploy them. Then take its
+  \`secrets/ca-key.pem\`, and run \`atoll init --renew\`.
 - **To start with TLS**, restart all regions. Processes with and without TLS cannot call each other, but events continue to arrive over Kafka.
-
-This creates a CA, and a certificate for region us:
-
-\`\`\`sh
-openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj '/CN=Atoll CA' -keyout ca-key.pem -out ca.pem
-openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -subj '/CN=us' -CA ca.pem -CAkey ca-key.pem \\
-  -addext 'basicConstraints=critical,CA:false' -addext 'subjectAltName=DNS:us.atoll.internal,DNS:atoll-us.example.com' \\
-  -keyout us-key.pem -out us.pem
-\`\`\`
 
 ## The log and the audit
 

@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'docker' | 'mmdebstrap'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'docker' | 'mmdebstrap'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -113,6 +113,13 @@ export const programs = {
     commands: ['chromium', 'chromium-browser', 'google-chrome', 'Chromium', 'Google Chrome'],
     places: ['/Applications/Chromium.app/Contents/MacOS', '/Applications/Google Chrome.app/Contents/MacOS'],
     packages: { debian: 'chromium', homebrew: 'google-chrome' },
+  },
+  helm: {
+    title: 'Helm',
+    usedFor: 'renders the chart in a test',
+    commands: ['helm'],
+    places: [],
+    packages: { homebrew: 'helm', condaForge: 'kubernetes-helm=4.2.0' },
   },
   docker: {
     title: 'Docker',

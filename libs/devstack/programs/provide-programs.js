@@ -81,10 +81,10 @@ export function describeMissing(missing) {
 function commands(missing) {
   const packages = missing.map(({ name }) => programs[name].packages);
   /** @type {(title: string, command: string, names: readonly (string | undefined)[]) => readonly string[]} */
-  const line = (title, command, names) =>
-    names.includes(undefined)
-      ? []
-      : [`  ${title.padEnd(columnWidth)}${command} ${[...new Set(names)].join(' ')}`];
+  const line = (title, command, names) => {
+    const known = new Set(names.filter((name) => name !== undefined));
+    return known.size === 0 ? [] : [`  ${title.padEnd(columnWidth)}${command} ${[...known].join(' ')}`];
+  };
   const sudo = userInfo().uid === 0 ? '' : 'sudo ';
   const areInCondaForge = packages.some(({ condaForge }) => condaForge !== undefined);
   return [

@@ -1,0 +1,63 @@
+{{- define "atoll.selector" -}}
+app.kubernetes.io/name: atoll
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "atoll.labels" -}}
+{{ include "atoll.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end }}
+
+{{- define "atoll.secretName" -}}
+{{ .Values.secretName | default .Release.Name | quote }}
+{{- end }}
+
+{{/* What the pods of the region and of the doctor share. */}}
+{{- define "atoll.pod" -}}
+automountServiceAccountToken: false
+# A Service named atoll would add variables that begin with ATOLL_.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  seccompProfile: { type: RuntimeDefault }
+  {{- with .Values.podSecurityContext }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- range $name := list "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "priorityClassName" "serviceAccountName" }}
+{{- with get $.Values $name }}
+{{ $name }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+volumes:
+  - name: settings
+    configMap: { name: {{ .Release.Name | quote }} }
+  - name: secrets
+    # 288 is 0440.
+    secret: { secretName: {{ include "atoll.secretName" . }}, defaultMode: 288 }
+{{- end }}
+
+{{- define "atoll.container" -}}
+{{- $anyAddress := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
+image: {{ required "add --set image=REGISTRY/IMAGE:TAG, with the image that you built" .Values.image | quote }}
+imagePullPolicy: {{ .Values.imagePullPolicy }}
+args: [--settings, /etc/atoll/settings.yaml]
+env:
+  - { name: ATOLL_CONFIG, value: /etc/atoll/atoll.config.js }
+  - { name: ATOLL_HTTP, value: '{{ $anyAddress }}:7410' }
+  - { name: ATOLL_GRPC, value: '{{ $anyAddress }}:7420' }
+  - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+  - { name: ATOLL_ADVERTISE, value: '{{ ternary "[$(POD_IP)]" "$(POD_IP)" .Values.ipv6 }}:7420' }
+  - { name: ATOLL_STOP_DELAY_SECONDS, value: {{ quote .Values.stopDelaySeconds }} }
+  - name: ATOLL_MEMORY_MEBIBYTES
+    valueFrom: { resourceFieldRef: { resource: limits.memory, divisor: 1Mi } }
+  {{- with .Values.env }}{{ toYaml . | nindent 2 }}{{ end }}
+resources: {{- toYaml .Values.resources | nindent 2 }}
+# A process that refuses its settings or its database says why in its last lines.
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities: { drop: [ALL] }
+volumeMounts:
+  - { name: settings, mountPath: /etc/atoll, readOnly: true }
+  - { name: secrets, mountPath: /etc/atoll/secrets, readOnly: true }
+{{- end }}

@@ -1,0 +1,57 @@
+{{- $scheme := ternary "HTTPS" "HTTP" (hasKey (fromYaml .Values.settings) "tls") }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels: {{- include "atoll.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  # A new process takes its share of the shards before the next old one stops.
+  minReadySeconds: 5
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  selector:
+    matchLabels: {{- include "atoll.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "atoll.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations:
+        # Other settings, or another declaration, replace the pods.
+        checksum/files: {{ print .Values.settings .Values.declaration | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 10 }}
+      {{- include "atoll.pod" . | nindent 6 }}
+      topologySpreadConstraints:
+        {{- range .Values.spreadOver }}
+        - topologyKey: {{ quote . }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels: {{- include "atoll.selector" $ | nindent 14 }}
+        {{- end }}
+      containers:
+        - name: region
+          {{- include "atoll.container" . | nindent 10 }}
+          ports:
+            - { name: http, containerPort: 7410 }
+            - { name: grpc, containerPort: 7420 }
+          # A start can migrate the database. A region that is stopped or joins is not ready, and must keep running.
+          startupProbe:
+            httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2

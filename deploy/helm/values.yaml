@@ -1,0 +1,64 @@
+# One release is one region. docs/reference/kubernetes.md has the commands.
+
+# Required: the image that you built and pushed, such as registry.example.org/atoll-region:0.1.0.
+image: ''
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Required: --set-file settings=deployment/us/settings.yaml
+# The chart overrides config, http, grpc, advertise, memoryMebibytes and stopDelaySeconds.
+settings: ''
+# Required: --set-file declaration=deployment/us/atoll.config.js
+declaration: ''
+# The Secret with the files of deployment/us/secrets. Default: the name of the release.
+secretName: ''
+
+replicas: 2
+
+# All caches and queues follow from the limit of the memory, which must be at least 512Mi.
+resources:
+  requests: { cpu: '1' }
+  limits: { memory: 2Gi }
+
+# After SIGTERM a process serves on for this time, until every balancer has taken it out.
+stopDelaySeconds: 10
+
+services:
+  # RELEASE: the processes that are ready, for your services.
+  client:
+    type: ClusterIP
+    annotations: {}
+    loadBalancerSourceRanges: []
+  # RELEASE-admin: all processes, for other regions and operators. Other clusters must reach it.
+  admin:
+    type: ClusterIP
+    annotations: {}
+    loadBalancerSourceRanges: []
+
+# Whether the first address of a pod is an IPv6 address.
+ipv6: false
+
+# For the Prometheus Operator. It uses the file metrics-token of the Secret.
+podMonitor:
+  enabled: false
+  labels: {}
+  interval: 15s
+
+# The pods spread over the values of these labels of nodes, where they can.
+spreadOver: [topology.kubernetes.io/zone, kubernetes.io/hostname]
+
+# The user of the image. OpenShift chooses its own: set these three to null.
+podSecurityContext:
+  runAsUser: 990
+  runAsGroup: 990
+  fsGroup: 990
+
+# Further variables, in the form of Kubernetes, such as ATOLL_POSTGRES_URL from the Secret of a Postgres operator.
+env: []
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ''
+serviceAccountName: ''
