@@ -335,7 +335,7 @@ describe('a page that has seen a version which was lost with a database', () => 
 });
 
 describe('a text', () => {
-  it('is not refused if the region catches up between the edit and the read', async () => {
+  it('is not refused at the first response that lacks what it follows', async () => {
     const browser = startBrowser();
     const { item } = await browser.openOffline('late');
     const doc = new Y.Doc();
