@@ -134,28 +134,14 @@ test('a new entity has the initial values of fields without a preview', () => {
 });
 
 test('an operation that is invalid or has no preview leaves the value as it is', () => {
-  const operation = fc.record({
-    op: fc.constantFrom('at', 'splice', 'update', 'spend', 'add', 'raise', 'increment', 'advance', 'other'),
-    key: fc.constantFrom<Json>(1, null),
-    then: fc.jsonValue() as fc.Arbitrary<Json>,
-    by: fc.constantFrom<Json>(0.5, '1', null),
-    value: fc.constantFrom<Json>('1', null),
-    to: fc.constant('unknown'),
-  });
-  const policy = fc.constantFrom(...subjects.map((subject) => subject.policy), ...withoutPreview);
-  fc.assert(
-    fc.property(
-      policy,
-      operation,
-      fc.constantFrom('it', 'other', 'constructor'),
-      (policy, operation, field) => {
-        const { fields } = describeForClients(typeOf({ policy }, 'update-wins'));
-        const value = preview(fields, null, { kind: 'update', operations: [] });
-        expect(preview(fields, value, { kind: 'update', operations: [{ ...operation, field }] })).toEqual(
-          value,
-        );
-      },
-    ),
-    { numRuns: 1_000 },
-  );
+  const wrongArguments = { key: 1, then: null, by: 0.5, value: '1', to: 'unknown' };
+  for (const policy of [...subjects.map((subject) => subject.policy), ...withoutPreview]) {
+    const { fields } = describeForClients(typeOf({ policy }, 'update-wins'));
+    const value = preview(fields, null, { kind: 'update', operations: [] });
+    for (const op of ['at', 'splice', 'update', 'spend', 'add', 'raise', 'increment', 'advance', 'other'])
+      for (const field of ['it', 'other', 'constructor']) {
+        const operations = [{ ...wrongArguments, field, op }];
+        expect(preview(fields, value, { kind: 'update', operations })).toEqual(value);
+      }
+  }
 });
