@@ -1,4 +1,4 @@
-import type { EntityRef, FieldOperation } from '@atoll/api/types.js';
+import type { EntityRef, FieldOperation, Seen } from '@atoll/api/types.js';
 import { createLive } from '@atoll/client/internal';
 import type { LiveObject, LiveRows } from '@atoll/client/live';
 import { liveText, type LiveText } from '@atoll/client/live-text';
@@ -175,6 +175,7 @@ export class Pages {
       if (value === undefined) return;
       const shown: PageValue = value ?? {};
       checks.screenShown(name, before, shown, state);
+      if (state === 'fresh') checks.checkFresh(name, this.versionIn(browser), tab.announced);
       before = Object.keys(shown.marks ?? {});
     });
     text.subscribe(() => undefined);
@@ -189,7 +190,7 @@ export class Pages {
     if (random.chance(0.03)) faults.unreachable.add(region);
     else if (random.chance(0.1)) faults.unreachable.clear();
     if (random.chance(0.01)) browser.clockErrorMillis = random.between(-7_200_000, 7_200_000);
-    if (random.chance(0.02)) this.splice(region).catch(world.fail);
+    if (random.chance(0.06)) this.splice(region).catch(world.fail);
     if (!random.chance(browser.isOnline ? 0.03 : 0.25)) return;
     browser.setOnline(!browser.isOnline);
     world.note(`${name} is ${browser.isOnline ? 'online' : 'offline'}`);
@@ -263,11 +264,14 @@ export class Pages {
   }
 
   private note(person: Person, page: OpenPage, made: Pick<MadeChange, 'name' | 'isText' | 'replaces'>): void {
-    const { seen = {} } = person.browser.records.get(`${this.entity.type}/${this.entity.id}`) ?? {};
-    const change = { ...made, person: person.name, seen };
+    const change = { ...made, person: person.name, seen: this.versionIn(person.browser) };
     this.world.note(`${person.name} makes ${made.name} in tab ${person.pages.indexOf(page)}`);
     this.checks.made.set(made.name, change);
     page.unstored.push(change);
+  }
+
+  private versionIn({ records }: SimBrowser): Seen {
+    return records.get(`${this.entity.type}/${this.entity.id}`)?.seen ?? {};
   }
 
   /** A region types too. A page cannot send these characters to a region that lacks them. */

@@ -115,6 +115,11 @@ export class ScreenChecks {
     }
   }
 
+  checkFresh(person: string, seen: Seen, announced: Seen): void {
+    const hasAnnounced = Object.entries(announced).every(([actor, seq]) => (seen[actor] ?? 0) >= seq);
+    this.check(hasAnnounced, `the page of ${person} is fresh, although it knows of a newer version`);
+  }
+
   checkOnce({ marks = {} }: PageValue): void {
     for (const [name, times] of Object.entries(marks))
       this.check(times === 1, `${name} is shown ${times} times`);

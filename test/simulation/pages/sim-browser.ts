@@ -1,3 +1,4 @@
+import type { Seen } from '@atoll/api/types.js';
 import type {
   EntityRecord,
   Environment,
@@ -72,6 +73,8 @@ export class SimBrowser {
 export class SimTab implements Environment {
   /** Called when a transaction runs. It stores all changes that the tab has made. */
   onTransaction = (): void => undefined;
+  /** The version in the last notice of the present stream. */
+  announced: Seen = {};
   private readonly world: SimWorld;
   private readonly dice: SeededRandom;
   private readonly streams = new Set<() => void>();
@@ -172,6 +175,11 @@ export class SimTab implements Environment {
     const { browser, world } = this;
     // The same for all events, which keeps their order.
     const latencyMillis = this.latencyMillis();
+    const deliver = (event: WatchEvent): void => {
+      if ('seen' in event && !signal.aborted) this.announced = event.seen;
+      onEvent(event);
+    };
+    this.announced = {};
     return new Promise((resolve, reject) => {
       let endStream = (): void => undefined;
       const end = (): void => {
@@ -184,7 +192,7 @@ export class SimTab implements Environment {
         if (!('status' in stream)) {
           endStream = () => stream.end();
           if (!this.streams.has(end)) endStream();
-          for await (const event of stream) this.after(latencyMillis, () => onEvent(overWire(event)));
+          for await (const event of stream) this.after(latencyMillis, () => deliver(overWire(event)));
         }
         this.streams.delete(end);
         this.after(latencyMillis, () => resolve('status' in stream ? stream : undefined));
