@@ -237,7 +237,7 @@ export class Pages {
     const { text } = page.text.current();
     const name = String.fromCharCode(0x4e00 + (this.count += 1));
     const at = Math.min(index ?? random.between(0, text.length), text.length);
-    const erased = random.chance(0.25) ? text.toString()[at] : undefined;
+    const erased = index === undefined && random.chance(0.25) ? text.toString()[at] : undefined;
     Object.assign(this.checks.made.get(erased ?? '') ?? {}, { isErased: true });
     this.note(person, page, { name, isText: true });
     text.doc?.transact(() => {
