@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { sleep } from '../ports/clock.js';
 import { timingDefault } from '../ports/limits.js';
 
 it('a process that starts after another one has stopped takes over all shards during its start', async () => {
@@ -10,6 +11,39 @@ it('a process that starts after another one has stopped takes over all shards du
   const next = world.region('eu#2');
   expect(world.telemetry.get('eu#2')?.counts.get('shards_taken_over_total')).toBe(4);
   expect(await world.run(next.whyNotReady())).toBeUndefined();
+});
+
+it('keeps a shard whose lease has lapsed after a slow renewal, and the commands in its queue', async () => {
+  let isSlow = false;
+  const world: MemoryWorld = await MemoryWorld.started({
+    regions: ['eu'],
+    shards: 1,
+    observe(_region, ports) {
+      const owners = ports.log.owners.bind(ports.log);
+      const slowOwners: typeof owners = async () => {
+        if (isSlow) await sleep(ports.clock, timingDefault.leaseMillis);
+        return owners();
+      };
+      const log = new Proxy(ports.log, {
+        get: (target, key): unknown => (key === 'owners' ? slowOwners : Reflect.get(target, key)),
+      });
+      return { ...ports, log };
+    },
+  });
+  const write = () =>
+    world.region('eu').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 30_000 });
+  const resume = world.pauseReads('eu');
+  const inBatch = write();
+  await world.clock.advance(10);
+  const queued = write();
+
+  isSlow = true;
+  await world.clock.advance(2 * timingDefault.leaseMillis);
+  isSlow = false;
+  resume();
+
+  expect(world.count('shards_taken_over_total')).toBe(1);
+  expect(await world.run(Promise.all([inBatch, queued]))).toHaveLength(2);
 });
 
 describe('with several processes', () => {

@@ -201,15 +201,17 @@ export class Ownership {
           : owner,
       ),
     });
+    // The lease of an owned shard can lapse while this process is slow. The next renewal extends it, or finds the shard lost.
+    const free = plan.take.filter((shard) => !workQueue.stateOf(shard));
     const ownedBefore = workQueue.ownedCount;
-    if (mayTake) for (const shard of plan.take) await this.takeOver(shard);
+    if (mayTake) for (const shard of free) await this.takeOver(shard);
     const released = this.leasesOf(plan.release);
     for (const { shard } of released) this.parts.listener.lost(shard);
     if (released.length > 0) await log.release(released);
     if (workQueue.ownedCount !== ownedBefore) this.parts.onMoved();
-    if (plan.take.length > 0 || released.length > 0)
+    if (free.length > 0 || released.length > 0)
       this.parts.owners.update(await log.owners(), clock.monotonicMillis());
-    return plan.take.length > 0;
+    return free.length > 0;
   }
 
   private noteAddresses(live: readonly ProcessRow[]): void {

@@ -212,7 +212,7 @@ describe('workers', () => {
       [0, 4],
       [2, 6],
     ]);
-    for (const shard of [0, 4]) workQueue.lost(shard);
+    for (const shard of [0, 2, 4, 6]) workQueue.lost(shard);
     workQueue.acquired(createShardState(2, image));
     workQueue.acquired(createShardState(6, image));
     workQueue.acquired(createShardState(4, image));

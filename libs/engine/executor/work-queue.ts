@@ -115,6 +115,10 @@ export class WorkQueue {
     };
     const { shard } = state;
     const worker = this.workerByShard.get(shard) ?? this.workers.reduce(withFewerShards);
+    assert(
+      !worker.shards.has(shard),
+      'INV-15: a shard is lost before it is acquired again, so that its queues stop counting',
+    );
     this.workerByShard.set(shard, worker);
     worker.shards.set(shard, { state, ...queues });
   }
