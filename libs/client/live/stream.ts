@@ -79,14 +79,15 @@ export class Stream {
 
   /** Forgets the connection and the backoff, because the network or the tab has changed. */
   restart(): void {
-    this.#close();
+    this.follow(undefined);
     this.#pause.stop();
     this.#heartbeat = undefined;
     this.#failures = 0;
   }
 
   fail(problem: 'offline' | 'denied'): void {
-    this.#close();
+    // The watchers miss events from now on. The next heartbeat can arrive before the rows of a list.
+    this.follow(undefined);
     this.problem = problem;
     this.#heartbeat = undefined;
     this.#pause.backOff((this.#failures += 1));

@@ -536,6 +536,24 @@ describe('a list', () => {
     expect(shown).toEqual(new Set([2]));
   });
 
+  it('is not fresh after it was offline, until the new stream has sent its rows', async () => {
+    const { promise: isAllowed, resolve: answer } = Promise.withResolvers<boolean>();
+    const browser = startBrowser({ read: ({ id }) => id !== 'missed' || isAllowed });
+    const live = browser.open();
+    const [item, list] = [live.item('beside'), live.item.list('byList', { where: { list: 'missed' } })];
+    keep(item, list);
+    await reach(list, 'fresh');
+    browser.setOnline(false);
+    await reach(list, 'offline');
+    await items().change('missed', set('list', 'missed'));
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(list.current()).toMatchObject({ state: 'syncing', rows: [] });
+    answer(true);
+    await reach(list, 'fresh');
+    expect(list.current().rows).toMatchObject([{ id: 'missed' }]);
+  });
+
   it('is denied with the reason of the rule', async () => {
     const live = startBrowser({ query: () => 'Not yours.' }).open();
     const list = live.item.list('byList', { where: { list: 'other' } });
