@@ -21,8 +21,7 @@ export interface LiveOptions {
 export function createBrowserEnvironment({ url, person, headers, credentials }: LiveOptions): Environment {
   const base = url.replace(/\/+$/, '');
   const name = `atoll-live ${base} ${person}`;
-  const isShared = 'indexedDB' in globalThis && globalThis.navigator?.locks !== undefined;
-  const channel = isShared ? new BroadcastChannel(name) : undefined;
+  const channel = openChannel(name);
 
   async function post(route: string, body: unknown, signal: AbortSignal): Promise<Response> {
     const aborted = new Promise<never>((_, reject) => signal.addEventListener('abort', reject));
@@ -45,8 +44,8 @@ export function createBrowserEnvironment({ url, person, headers, credentials }: 
       await readEvents(body, onEvent);
       return undefined;
     },
-    store: isShared ? createIndexedStore(name) : createMemoryStore(),
-    lock: async (key, stealAfterMillis) => (isShared ? lock(`${name} ${key}`, stealAfterMillis) : () => {}),
+    store: channel ? createIndexedStore(name) : createMemoryStore(),
+    lock: async (key, stealAfterMillis) => (channel ? lock(`${name} ${key}`, stealAfterMillis) : () => {}),
     broadcast: (message) => channel?.postMessage(message),
     listen(onMessage, onWake) {
       const listening = new AbortController();
@@ -70,6 +69,16 @@ export function createBrowserEnvironment({ url, person, headers, credentials }: 
   };
 }
 
+/** `undefined` if the tabs cannot share their records. */
+function openChannel(name: string): BroadcastChannel | undefined {
+  try {
+    return indexedDB && navigator.locks && new BroadcastChannel(name);
+  } catch {
+    // A server has no `indexedDB`. Firefox refuses the channel if cookies are blocked.
+    return undefined;
+  }
+}
+
 async function readEvents(
   body: NonNullable<Response['body']>,
   onEvent: (event: WatchEvent) => void,
@@ -90,7 +99,10 @@ function lock(name: string, stealAfterMillis: number): Promise<() => void> {
       // A stolen lock rejects too. That has no effect, because it was granted before.
       navigator.locks.request(name, options, () => new Promise<void>(granted)).catch(failed);
     });
-  return request({ signal: AbortSignal.timeout(stealAfterMillis) }).catch(() => request({ steal: true }));
+  // A browser that blocks cookies refuses all locks. The rule `round` keeps a record correct without one.
+  return request({ signal: AbortSignal.timeout(stealAfterMillis) })
+    .catch(() => request({ steal: true }))
+    .catch(() => () => {});
 }
 
 /** Continues in memory if the database cannot be opened at first, as in some private windows. */
@@ -120,6 +132,7 @@ function createIndexedStore(name: string): RecordStore {
     inDatabase: (records: IDBObjectStore) => IDBRequest<T>,
     inMemory: (store: RecordStore) => Promise<T | void>,
     mustFlush = false,
+    isRetry?: true,
   ): Promise<T> {
     const database = await (connection ??= open().catch((error: unknown) => {
       if (!wasOpen) return undefined;
@@ -127,9 +140,17 @@ function createIndexedStore(name: string): RecordStore {
       throw error;
     }));
     if (database === undefined) return inMemory((memory ??= createMemoryStore())) as Promise<T>;
+    const durability = mustFlush ? 'strict' : 'relaxed';
+    let transaction: IDBTransaction;
+    try {
+      transaction = database.transaction(storeName, 'readwrite', { durability });
+    } catch (error) {
+      // Safari can close the connection of a tab in the background without the event `close`.
+      connection = undefined;
+      if (isRetry) throw error;
+      return transact(inDatabase, inMemory, mustFlush, true);
+    }
     return new Promise((resolve, reject) => {
-      const durability = mustFlush ? 'strict' : 'relaxed';
-      const transaction = database.transaction(storeName, 'readwrite', { durability });
       const request = inDatabase(transaction.objectStore(storeName));
       transaction.oncomplete = () => resolve(request.result);
       transaction.onabort = () => reject(transaction.error);

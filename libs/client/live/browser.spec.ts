@@ -1,0 +1,62 @@
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { createBrowserEnvironment } from './browser.js';
+
+const options = { url: '/live', person: 'ada' };
+
+function forbidden(): never {
+  throw new DOMException('The operation is insecure.', 'SecurityError');
+}
+
+function stubBrowser(globals: object): void {
+  const all = {
+    indexedDB: { open: forbidden },
+    navigator: { locks: { request: async () => forbidden() } },
+    BroadcastChannel: class {},
+    ...globals,
+  };
+  for (const [name, value] of Object.entries(all)) vi.stubGlobal(name, value);
+}
+
+afterEach(() => void vi.unstubAllGlobals());
+
+describe('a browser that forbids a site to store data', () => {
+  it('lets a tab send without a lock, and keeps the records in memory', async () => {
+    stubBrowser({});
+    const { lock, store } = createBrowserEnvironment(options);
+    const release = await lock('cart/42', 10_000);
+    release();
+    expect([await store.readAll(), store.isDurable()]).toEqual([[], false]);
+  });
+
+  it('lets a page start without a channel to other tabs', () => {
+    stubBrowser({ BroadcastChannel: forbidden });
+    expect(createBrowserEnvironment(options).store.isDurable()).toBe(false);
+  });
+});
+
+describe('a connection to IndexedDB', () => {
+  /** A request or transaction that calls its handler of this event. */
+  function succeeding(event: string, members: object): object {
+    const request: Record<string, unknown> = { ...members };
+    queueMicrotask(() => (request[event] as () => void)());
+    return request;
+  }
+
+  it('is opened again if it was lost without an event', async () => {
+    const lost = new DOMException('The database connection is closing.', 'InvalidStateError');
+    const records = { getAll: () => ({ result: [] }) };
+    const transaction = vi.fn(() => succeeding('oncomplete', { objectStore: () => records }));
+    const open = vi.fn(() => succeeding('onsuccess', { result: { transaction } }));
+    stubBrowser({ indexedDB: { open } });
+    const { store } = createBrowserEnvironment(options);
+    await store.readAll();
+    const fail = (): never => {
+      throw lost;
+    };
+    transaction.mockImplementationOnce(fail);
+    expect(await store.readAll()).toEqual([]);
+    expect(open).toHaveBeenCalledTimes(2);
+    transaction.mockImplementation(fail);
+    await expect(store.readAll()).rejects.toBe(lost);
+  });
+});
