@@ -255,7 +255,9 @@ function createEvent(
   const time = { ...clock, actor: region.actor };
   const stamp = { dot, time, context, ...observed };
   const { kind, operations } = command;
-  const decided = decideChange(type, state, { kind, operations, hasObserved: read !== undefined }, stamp);
+  // A region would refuse most splices with an old version. Policies must merge such events anyway.
+  const basis = JSON.stringify(operations).includes('"op":"splice"') ? { dot, time, context } : stamp;
+  const decided = decideChange(type, state, { kind, operations, hasObserved: read !== undefined }, basis);
   if (decided.kind === 'rejected') return undefined;
   region.clock = clock;
   region.seq += 1;

@@ -44,6 +44,8 @@ export class WatchStream implements AsyncIterable<WatchEvent> {
   /** @throws LiveError if a rule throws */
   async start({ entities, queries }: Required<WatchRequest>): Promise<void> {
     const { access } = this;
+    // Before the rules: one that never answers must not keep one of the person's streams for ever.
+    this.onEnd(this.context.clock.after(streamMillis, () => this.end()));
     const [ofEntities, ofQueries] = await Promise.all([
       Promise.all(entities.map(async (entity) => whyInvalidId(entity.id) ?? access.whyNotRead(entity))),
       Promise.all(queries.map(async (query) => whyInvalidQuery(query) ?? access.whyNotQuery(query))),
@@ -65,7 +67,6 @@ export class WatchStream implements AsyncIterable<WatchEvent> {
     const regions = Promise.all([...idsByType].map(([type, ids]) => this.watch(type, ids)));
     this.beat(regions);
     this.onEnd(() => this.cancelHeartbeat());
-    this.onEnd(this.context.clock.after(streamMillis, () => this.end()));
   }
 
   end(): void {
