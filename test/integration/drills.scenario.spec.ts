@@ -33,11 +33,12 @@ beforeAll(async () => {
 }, millisMax);
 afterAll(() => rm(directory, { recursive: true }));
 
-/** Drills mostly wait, so the groups run at the same time. The tests of a group run one after another. */
+/** The small drills mostly wait, so their groups run at the same time. The tests of a group run one after another. */
 const group = { concurrent: true };
 const inTurn = { concurrent: false, timeout: millisMax };
 
-describe('drills on three regions', group, () => {
+// Alone: six processes do not start in time beside the others, and no request may fail.
+describe('drills on three regions', () => {
   let atoll: TestAtoll<typeof shop>;
   const progress: string[] = [];
   beforeAll(async () => {
