@@ -91,7 +91,8 @@ async function atoll(...args: string[]): Promise<{ readonly code: number; readon
     signalExitCode: () => undefined,
     onExit: (code) => (result.code = code),
   });
-  await program.parseAsync([...args, '--endpoint', `us=${at.us.url}`], { from: 'user' });
+  const endpoints = args.includes('--endpoint') ? [] : regions.map((region) => `${region}=${at[region].url}`);
+  await program.parseAsync([...args, ...endpoints.flatMap((one) => ['--endpoint', one])], { from: 'user' });
   return result;
 }
 
@@ -149,8 +150,22 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     expect(await valueIn('us')).toMatchObject({ mobile: 'copy' });
   });
 
-  it('while a region declares them, all show them, and accept what a form has read', async () => {
+  it('atoll clear changes nothing while a region that is cut off declares them', async ({
+    onTestFinished,
+  }) => {
+    servers.cut();
+    onTestFinished(() => servers.heal());
     await deploy('us', after);
+    await expect.poll(async () => (await at.us.types()).map(({ name }) => name)).toEqual(['customer']);
+    const onlyUs = ['--endpoint', `us=${at.us.url}`];
+    for (const target of [['survey'], ['customer', 'phone'], ['customer', 'address']]) {
+      expect((await atoll('clear', ...target, '--apply')).code).toBe(5);
+      expect((await atoll('clear', ...target, '--apply', ...onlyUs)).code).toBe(2);
+    }
+    expect((await atoll('clear', 'survey', '--apply', ...onlyUs, 'eu=http://127.0.0.1:1')).code).toBe(3);
+  });
+
+  it('while a region declares them, all show them, and accept what a form has read', async () => {
     await expect.poll(() => valueIn('us')).toMatchObject({ phone: secret, visits: 3 });
     expect((await patch('us', await valueIn('us'))).status).toBe(200);
     expect((await patch('us', { phone: 'other' })).body).toMatchObject({ code: 'unknown_field' });
@@ -158,6 +173,11 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     await converged();
     await change('eu', 'ann', [set('address', { city: 'Bergen', street: secret })]);
     await converged();
+  });
+
+  it('while a region declares them, null clears none of them', async () => {
+    for (const field of ['phone', 'visits'])
+      expect((await patch('us', { [field]: null })).body).toMatchObject({ code: 'unknown_field' });
   });
 
   it('after the last region, no response has them', async () => {

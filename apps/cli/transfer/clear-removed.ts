@@ -1,8 +1,10 @@
+import { isDeepStrictEqual } from 'node:util';
 import { pageSizeMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, FieldOperation, ListedEntity } from '@atoll/api/types.js';
 import { newMutationId, RequestRefused } from '@atoll/client';
-import type { RegionClient } from '@atoll/client/admin';
+import { readTopology, type RegionClient } from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
+import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { difference } from './difference.js';
 
 export interface ClearOptions {
@@ -26,6 +28,34 @@ export interface ClearResult {
 }
 
 const concurrentEntitiesMax = 16;
+
+/**
+ * Checks that every region shows the type or the fields as `region` does. One region cannot decide this: it does not know the
+ * release of a region that is cut off, nor the nested properties of other releases.
+ *
+ * @throws CommandFailed, RequestRefused, NoResponse
+ */
+export async function requireRemovedEverywhere(
+  regions: readonly RegionClient[],
+  { region, typeName, type, fields }: Omit<ClearOptions, 'applies'>,
+): Promise<void> {
+  const { members } = await readTopology(region);
+  const unnamed = members.filter((name) => !regions.some((one) => one.region === name));
+  if (unnamed.length > 0)
+    throw usage(
+      `--apply checks the release of every region: also give the endpoint of ${unnamed.join(', ')}`,
+    );
+  for (const other of regions) {
+    const there = (await other.types()).find(({ name }) => name === typeName);
+    const field = fields.find(
+      (name) => !isDeepStrictEqual(type?.fields[name]?.policy, there?.fields[name]?.policy),
+    );
+    if (type === undefined ? there === undefined : field === undefined) continue;
+    const subject = field === undefined ? typeName : `${typeName}.${field}`;
+    const message = `${other.region} and ${region.region} differ in ${subject}; deploy the removal everywhere, and repeat the command`;
+    throw new CommandFailed(exitCodes.notConverged, message);
+  }
+}
 
 /**
  * Reads all entities of a type once, and clears what reads do not show of these fields. An entity that changes meanwhile is left

@@ -2,11 +2,11 @@ import { fstatSync, statSync } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import { connectRegion, type EndpointFlags } from '../commands/endpoints.js';
+import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
 import { CommandFailed, exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress } from '../terminal/progress.js';
-import { clearRemoved } from './clear-removed.js';
+import { clearRemoved, requireRemovedEverywhere } from './clear-removed.js';
 import { describeLeft, preview } from './difference.js';
 import { exportEntities } from './export-entities.js';
 import { importEntities, type ImportCounts } from './import-entities.js';
@@ -153,7 +153,8 @@ export async function runClear(
   output: Output,
 ): Promise<ExitCode> {
   const applies = flags.apply === true;
-  const region = await connectRegion(flags);
+  const regions = await connectRegions(flags);
+  const region = chooseRegion(regions, flags.region);
   const type = (await region.types()).find(({ name }) => name === typeName);
   if (type === undefined && fields.length > 0)
     throw usage(`no release declares the type ${typeName}; name no fields to delete its entities`);
@@ -168,6 +169,7 @@ export async function runClear(
     const message = `${where} may still declare ${typeName}.${name}; deploy the removal everywhere, and repeat the command`;
     throw new CommandFailed(exitCodes.notConverged, message);
   }
+  if (applies) await requireRemovedEverywhere(regions, { region, typeName, type, fields });
   const pass = () => clearRemoved({ region, typeName, type, fields, applies });
   const first = await pass();
   let last = first;

@@ -68,7 +68,7 @@ function changeInShape(change: Json, shape: Shape | undefined): Json {
 
 /**
  * What `set` means for a field that the code of this region does not declare. The present value changes nothing, so that a client
- * can send back what it has read. `null` clears the field.
+ * can send back what it has read. `null` clears a removed field.
  *
  * @returns the operations in its place; `undefined` if a client cannot send it; `permanent` if the policy cannot forget a value
  */
@@ -84,6 +84,7 @@ export function replaceUndeclared(
   if (wanted !== null)
     return sameValue(wanted, policy.localValue?.(state, reader) ?? value ?? fallback) ? [] : undefined;
   if (sameValue(value, policy.value(policy.initial()))) return [];
+  if (!field.isRemoved) return undefined;
   switch (policy.name) {
     case 'last-writer-wins':
     case 'multi-value':
