@@ -70,7 +70,11 @@ export async function readEndpoints(
 ): Promise<readonly Pick<RegionClientOptions, 'region' | 'system' | 'url' | 'token'>[]> {
   const { named, path, system: name } = deployedOf(flags);
   const file = path ? (await import('../init/operator-settings.js')).useOperatorSettings(path) : undefined;
-  const token = flags.token ?? (process.env['ATOLL_TOKEN'] || file?.readToken());
+  const exported = process.env['ATOLL_TOKEN'];
+  // An exported token may belong to another system than the file of `--settings`.
+  const token =
+    flags.token ??
+    (flags.settings === undefined ? exported || file?.readToken() : (file?.readToken() ?? exported));
   const system = { name: name ?? file?.system };
   const given = named ?? file?.listEndpoints() ?? [];
   const endpoints = given.length > 0 ? given.map(readEndpoint) : await endpointsOfStack(flags.portBase);

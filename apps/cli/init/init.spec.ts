@@ -131,6 +131,18 @@ describe('atoll init', () => {
     expect(out).toMatch(/Kafka cluster of ap[^]*processes of us[^]*processes of eu[^]*Start ap only now/);
   });
 
+  it('gives an added region the keys of a closed one, whose events stay in the log', async () => {
+    await init(two);
+    edit('operator.yaml', /^ {2}eu:.*\n/m, '');
+    edit('us/settings.yaml', /^ {2}eu: k3.*\n/m, '');
+    edit('us/settings.yaml', /^peers:\n.*\n/m, '');
+    rmSync(join(dir, 'eu'), { recursive: true });
+    expect(await init(`${third} us=us.test`)).toMatchObject({ code: 0, err: '' });
+    await expectOneSystem(['us', 'ap']);
+    const { publicKeys, peerKeys } = await settingsOf('ap');
+    expect([publicKeys.has('eu'), peerKeys.has('eu')]).toEqual([true, true]);
+  });
+
   it.each([
     ['--regions', two, undefined, ['us', 'eu']],
     ['--add', third, two, ['us', 'eu', 'ap']],
@@ -231,11 +243,20 @@ describe('operator.yaml', () => {
     ]);
   });
 
+  it('does not send an exported token to the regions of --settings, unless the file names no token', async () => {
+    vi.stubEnv('ATOLL_TOKEN', 'of production');
+    expect((await read({ settings }))[0]?.token).toBe(textOf('secrets/admin-token'));
+    edit('operator.yaml', /^tokenFile:.*$/m, '');
+    expect((await read({ settings }))[0]?.token).toBe('of production');
+  });
+
   it('is not needed for a token of its own', async () => {
     rmSync(join(dir, 'secrets'), { recursive: true });
     await expect(read({ settings })).rejects.toThrow(/cannot read .*admin-token/);
+    expect(await read({ settings, token: 'mine' })).toMatchObject([{ token: 'mine' }, { token: 'mine' }]);
     vi.stubEnv('ATOLL_TOKEN', 'mine');
-    expect(await read({ settings })).toMatchObject([{ token: 'mine' }, { token: 'mine' }]);
+    vi.stubEnv('ATOLL_OPERATOR_SETTINGS', settings);
+    expect(await read({})).toMatchObject([{ token: 'mine' }, { token: 'mine' }]);
   });
 
   it.each([

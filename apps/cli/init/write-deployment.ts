@@ -188,7 +188,10 @@ function writeSecrets(folder: DeploymentFolder, { regions, complete, fresh }: Pl
     if (folder.has('secrets/metrics-token'))
       folder.provide(secretOf(region, 'metrics-token'), () => folder.read('secrets/metrics-token'));
     folder.provide(secretOf(region, 'postgres-url'), () => '');
-    folder.provide(secretOf(region, 'peer-keys.yaml'), () => '{}\n');
+    // The copy also has the keys of closed regions: clients keep sessions that began there.
+    folder.provide(secretOf(region, 'peer-keys.yaml'), () =>
+      model === undefined ? '{}\n' : folder.read(secretOf(model, 'peer-keys.yaml')),
+    );
   }
   for (const owner of regions) {
     folder.edit(secretOf(owner, 'peer-keys.yaml'), (document) => {
@@ -246,6 +249,10 @@ function writeSettings(
     complete(document);
     const [model] = earlier.values();
     for (const name of sharedSettings) if (model?.has(name)) document.set(name, model.get(name, true));
+    // The events of a closed region stay in the log, and the added region has to verify them.
+    const publicKeys = model?.get('publicKeys');
+    for (const region of isMap(publicKeys) ? Object.keys(publicKeys.toJSON() as object) : [])
+      fill(document, ['publicKeys', region], valuesAt(model, ['publicKeys', region]));
     folder.provide(file, () => formatYaml(document));
   }
   return keptWarnings(folder.pathOf(file), kept);
