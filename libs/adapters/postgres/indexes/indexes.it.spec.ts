@@ -257,7 +257,10 @@ test('a database that is restored from a dump has its indexes, and maintains the
     await copy.copyFrom(database.url);
     await execute(copy.url, moveTo('b', 1));
     const ids = (board: string): string => `atoll_data.ids('cart', 'it', '["${board}"]') as ${board}`;
-    expect(await execute(copy.url, `select ${ids('a')}, ${ids('b')}`)).toEqual([
+    // No process runs on the copy.
+    const reader = new URL(copy.url);
+    reader.searchParams.set('options', '-c atoll.max_staleness=any');
+    expect(await execute(reader.href, `select ${ids('a')}, ${ids('b')}`)).toEqual([
       { a: [idOf(0)], b: [idOf(1)] },
     ]);
   } finally {
