@@ -37,12 +37,14 @@ afterAll(() => rm(directory, { recursive: true }));
 const group = { concurrent: true };
 const inTurn = { concurrent: false, timeout: millisMax };
 
-// Alone: six processes do not start in time beside the others, and no request may fail.
+// Alone, because no request may fail.
 describe('drills on three regions', () => {
   let atoll: TestAtoll<typeof shop>;
   const progress: string[] = [];
   beforeAll(async () => {
-    atoll = await startAtoll({ ...shopUnderLoad, onProgress: (line) => progress.push(line) });
+    // Six processes and their servers saturate two cores, and requests then fail.
+    const processes = sized({ short: 1, full: shopUnderLoad.processes });
+    atoll = await startAtoll({ ...shopUnderLoad, processes, onProgress: (line) => progress.push(line) });
   }, millisMax);
   afterAll(() => atoll?.stop());
 
