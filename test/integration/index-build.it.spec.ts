@@ -147,7 +147,9 @@ it('builds an index while two processes write, although one lacks the declaratio
     await Promise.all([holder.end(), ...writers.map((writer) => writer.stop())]);
   }
   await harness.shutDown('us');
-  expect(await sql(differences)).toEqual([{ boards: true, tags: true, extra: 0 }]);
+  const reader = new URL(harness.databaseUrl('us'));
+  reader.searchParams.set('options', '-c atoll.max_staleness=any');
+  expect(await execute(reader.href, differences)).toEqual([{ boards: true, tags: true, extra: 0 }]);
   // A connection reports its deadlocks when it ends.
   const connections = `select from pg_stat_activity where datname = current_database() and application_name like 'atoll%'`;
   await expect.poll(() => sql(connections)).toEqual([]);

@@ -100,7 +100,10 @@ export class Pages {
     const other = random.pick(world.others(away));
     await eventually(() => this.whyNotEqual());
     for (const { browser } of this.people) this.move(browser, away);
-    const reconnect = world.links.separate(away, world.others(away));
+    // With fewer members, a strong type may have no majority without that region.
+    const mayBeStrong = this.entity.type === 'account' || this.swarm.has('moves');
+    const isNeeded = mayBeStrong && this.swarm.has('members');
+    const reconnect = world.links.separate(away, isNeeded ? [] : world.others(away));
     this.change(person, person.pages[0]!);
     this.type(person, person.pages[0]!, 0);
     await world.pause(2_000 / pace);
