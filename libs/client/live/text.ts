@@ -27,7 +27,7 @@ type TextField<Operation> = Operation extends { readonly op: 'splice'; readonly 
 
 /** The name of the text in the document of a field. */
 const root = 'text';
-/** The client ids of regions start here. A region refuses their characters from anybody else. */
+/** The client ids of regions start here. A region refuses new characters with such an id from a client. */
 const regionClientMin = 2 ** 32;
 
 const texts = new WeakMap<object, Map<string, LiveText>>();
