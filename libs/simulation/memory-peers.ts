@@ -139,6 +139,10 @@ export class MemoryPeers implements Peers, LocalProcesses {
     return this.#call(target, (handlers) => handlers.forward(payload));
   }
 
+  relay(address: string, payload: Uint8Array): void {
+    this.forward(address, payload).catch(() => undefined);
+  }
+
   request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array> {
     return this.#callAny(region, (handlers) => handlers.request(this.region, payload), millisMax);
   }

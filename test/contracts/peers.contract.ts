@@ -337,6 +337,32 @@ function forwardsCommands(test: PeersTest): void {
     expect(Uint8Array.from(response)).toEqual(bytes(255, 0, 1));
   });
 
+  it('begins requests in their order, and responds to each when it is done', async () => {
+    const one = await test.join('eu', 0);
+    const begun: unknown[] = [];
+    const forward = (payload: Uint8Array): Promise<Uint8Array> => {
+      begun.push(payload[0]);
+      return payload[0] === 1 ? never : Promise.resolve(payload);
+    };
+    await test.join('eu', 1, { forward });
+    const [slow, ...others] = [1, 2, 3].map((n) =>
+      one.peers.forward(test.harness.address('eu', 1), bytes(n)),
+    );
+    slow?.catch(() => undefined);
+    expect((await test.harness.run(Promise.all(others))).map(([n]) => n)).toEqual([2, 3]);
+    expect(begun).toEqual([1, 2, 3]);
+  });
+
+  it('relays a message without a response', async () => {
+    const one = await test.join('eu', 0);
+    const relayed: unknown[] = [];
+    await test.join('eu', 1, { forward: (payload) => (relayed.push(...payload), Promise.resolve(payload)) });
+    one.peers.relay(test.harness.address('eu', 1), bytes(7));
+    one.peers.relay('127.0.0.1:1', bytes(8)); // no process there: no error
+    await test.harness.until(() => relayed.length > 0, 'the message is relayed');
+    expect(relayed).toEqual([7]);
+  });
+
   it('returns a typed error with its code', async () => {
     const one = await test.join('eu', 0);
     const reject = (): Promise<never> =>

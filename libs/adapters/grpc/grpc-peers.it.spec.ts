@@ -210,7 +210,7 @@ describe('peers over gRPC', () => {
     const methods = [
       ['FetchEvents', request],
       ['StreamHeartbeats', {}],
-      ['ForwardCommand', { payload: Buffer.of(1) }],
+      ['Forward', { items: [{ id: 1, payload: Buffer.of(1) }] }],
     ] as const;
     for (const [method, message] of methods) {
       expect(await sendRaw(address, method, Buffer.alloc(0), new Metadata())).toMatchObject({ code: 16 });
@@ -226,18 +226,13 @@ describe('peers over gRPC', () => {
   it('accepts forwarded commands and relayed heartbeats only with the secret of its own region', async () => {
     await harness.join('us', 0, handlers);
     const address = harness.address('us', 0);
-    const heartbeat = encodeHeartbeat(heartbeatOf('eu', 1));
-    const command = { payload: Buffer.of(1) };
-    for (const [method, message] of [
-      ['ForwardCommand', command],
-      ['RelayHeartbeat', heartbeat],
-    ] as const) {
-      expect(await callAs(address, method, message, region('eu'))).toMatchObject({ code: 7 });
-      const impostor = { ...region('eu'), caller: 'us' };
-      expect(await callAs(address, method, message, impostor)).toMatchObject({ code: 16 });
-    }
-    expect(await callAs(address, 'ForwardCommand', command, localProcess)).toMatchObject(command);
-    expect(await callAs(address, 'RelayHeartbeat', heartbeat, localProcess)).toEqual({});
+    const message = { items: [{ id: 1, payload: Buffer.of(1) }] };
+    expect(await callAs(address, 'Forward', message, region('eu'))).toMatchObject({ code: 7 });
+    expect(await callAs(address, 'Forward', message, { ...region('eu'), caller: 'us' })).toMatchObject({
+      code: 16,
+    });
+    const { peers } = await harness.join('us', 1, handlers);
+    expect(await peers.forward(address, Buffer.of(1))).toEqual(Uint8Array.of(1));
   });
 
   it('gives a wrong server at the address of a region nothing that it can use, and does not believe it', async () => {
@@ -346,8 +341,8 @@ describe('peers over gRPC', () => {
   it('rejects a message over the size limit and an invalid range', async () => {
     await harness.join('us', 0, handlers);
     const address = harness.address('us', 0);
-    const huge = { payload: Buffer.alloc(peerMessageBytesMax + 1) };
-    expect(await callAs(address, 'ForwardCommand', huge, localProcess)).toMatchObject({
+    const huge = { items: [{ id: 1, payload: Buffer.alloc(peerMessageBytesMax + 1) }] };
+    expect(await callAs(address, 'Forward', huge, localProcess)).toMatchObject({
       code: 8,
     });
     for (const change of [{ actor: '' }, { from: 0 }, { from: 2 ** 60 }, { limit: 0 }, { bytesMax: 0 }]) {

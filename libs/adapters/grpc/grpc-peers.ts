@@ -1,6 +1,5 @@
 import { status, type ServiceError } from '@grpc/grpc-js';
 import { assert } from '@atoll/core/encoding/assert.js';
-import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { EventRange } from '@atoll/engine/ports/event-log.js';
 import {
   PeerUnavailable,
@@ -13,7 +12,6 @@ import {
   type ShardCursors,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
-import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { MessageStream } from './message-stream.js';
 import {
   decodeCursors,
@@ -25,7 +23,8 @@ import {
 } from './peer-codec.js';
 import type { CallSecrets } from './peer-authentication.js';
 import { errorCodeKey } from './peer-definition.js';
-import { PeerEndpoint, type EndpointUse, type Method } from './peer-endpoint.js';
+import { methodOf, PeerEndpoint, unavailable, type EndpointUse, type Method } from './peer-endpoint.js';
+import { SiblingStream } from './sibling-stream.js';
 import type { TlsCertificates } from './tls-certificates.js';
 
 export interface GrpcPeersOptions {
@@ -57,21 +56,17 @@ const fetchMillisMax = 5000;
 const escrowMillisMax = 1500;
 /** Longer than the deadline of any command, because the error of the command says more than this timeout. */
 const forwardMillisMax = 65_000;
-const relayMillisMax = 2000;
-/** Connections to processes of the same region. Bounded, because addresses change with each restart. */
-const siblingsMax = 64;
 /** Few, because each heartbeat supersedes the one before. */
 const bufferedHeartbeatsMax = 2;
 /** About 100 KB. A write that waits for a dropped ack requests the cursors of the region instead. */
 const bufferedAcksMax = 2000;
 /** Lost notifications are repeated with the next heartbeat. */
 const bufferedNotificationsMax = 2000;
-/** Concurrent relays to one process: a heartbeat of each process of the other regions. Later ones contain the same information. */
-const relaysInFlightMax = 64;
 /** How often an address is tried. Behind a balancer, the next attempt reaches another process. */
 const roundsMax = 3;
 /** Any server at the address chooses the text of its error. */
 const failureLengthMax = 500;
+const closed = 'this process has stopped';
 
 /** Other regions, and other processes of this region, over gRPC. Each connection opens with its first call. */
 export class GrpcPeers implements Peers, LocalProcesses {
@@ -79,8 +74,11 @@ export class GrpcPeers implements Peers, LocalProcesses {
   readonly #options: GrpcPeersOptions;
   readonly #peers = new Map<string, Peer>();
   readonly #failures = new Map<string, string>();
-  readonly #siblings = new Map<string, PeerEndpoint>();
-  readonly #relaysInFlight = new WeakMap<PeerEndpoint, number>();
+  /** By address. */
+  readonly #siblings = new Map<string, SiblingStream>();
+  /** A heartbeat is encoded once for all siblings. */
+  #lastRelayed: { readonly heartbeat: Heartbeat; readonly payload: Uint8Array } | undefined;
+  #isClosed = false;
   readonly #heartbeatHandlers: ((heartbeat: Heartbeat) => void)[] = [];
   readonly #ackHandlers: ((region: string, ack: Ack) => void)[] = [];
   readonly #notificationHandlers: ((region: string, payload: Uint8Array) => void)[] = [];
@@ -215,37 +213,29 @@ export class GrpcPeers implements Peers, LocalProcesses {
     for (const handle of this.#notificationHandlers) handle(region, payload);
   };
 
-  async forward(address: string, payload: Uint8Array): Promise<Uint8Array> {
-    const millisMax = this.#options.forwardMillisMax ?? forwardMillisMax;
-    try {
-      const response = await this.#sibling(address).call<{ payload: Uint8Array }>(
-        'ForwardCommand',
-        { payload },
-        millisMax,
-      );
-      return Uint8Array.from(response.payload);
-    } catch (error) {
-      throw atollErrorOf(error) ?? unavailable(address, error);
-    }
+  forward(address: string, payload: Uint8Array): Promise<Uint8Array> {
+    return this.#sibling(address)?.request(payload) ?? Promise.reject(unavailable(address, closed));
+  }
+
+  relay(address: string, payload: Uint8Array): void {
+    this.#sibling(address)?.relay({ payload });
   }
 
   relayHeartbeat(address: string, heartbeat: Heartbeat): void {
-    const sibling = this.#sibling(address);
-    const relays = this.#relaysInFlight;
-    if ((relays.get(sibling) ?? 0) >= relaysInFlightMax) return;
-    const count = (by: number): void => void relays.set(sibling, (relays.get(sibling) ?? 0) + by);
-    count(1);
-    const ended = (): void => count(-1);
-    sibling.call('RelayHeartbeat', encodeHeartbeat(heartbeat), relayMillisMax).then(ended, ended);
+    if (this.#lastRelayed?.heartbeat !== heartbeat) {
+      const payload = methodOf('StreamHeartbeats').requestSerialize(encodeHeartbeat(heartbeat));
+      this.#lastRelayed = { heartbeat, payload };
+    }
+    this.#sibling(address)?.relay({ payload: this.#lastRelayed.payload, isHeartbeat: true });
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const { endpoints, fetchEndpoints, heartbeats, acks, notifications } of this.#peers.values()) {
       for (const stream of [...heartbeats, ...acks, ...notifications]) stream.close();
       for (const endpoint of [...endpoints, ...fetchEndpoints]) endpoint.close();
     }
-    for (const sibling of this.#siblings.values()) sibling.close();
-    this.#siblings.clear();
+    for (const sibling of this.#siblings.values()) sibling.end(closed);
   }
 
   /** Stored events can name a region that has been taken out of the settings. @throws PeerUnavailable */
@@ -255,16 +245,17 @@ export class GrpcPeers implements Peers, LocalProcesses {
     return peer;
   }
 
-  /** The map is ordered by the last use: the least recently used connection is closed when there are too many. */
-  #sibling(address: string): PeerEndpoint {
-    const sibling = this.#siblings.get(address) ?? this.#endpoint(this.#options.region, address, 'sibling');
-    this.#siblings.delete(address);
+  /** `undefined` after `close`. */
+  #sibling(address: string): SiblingStream | undefined {
+    if (this.#isClosed) return undefined;
+    const sibling =
+      this.#siblings.get(address) ??
+      new SiblingStream({
+        endpoint: this.#endpoint(this.#options.region, address, 'sibling'),
+        responseMillisMax: this.#options.forwardMillisMax ?? forwardMillisMax,
+        onRetired: () => this.#siblings.delete(address),
+      });
     this.#siblings.set(address, sibling);
-    const [oldest] = this.#siblings;
-    if (this.#siblings.size > siblingsMax && oldest !== undefined && oldest[1].callsInFlight === 0) {
-      this.#siblings.delete(oldest[0]);
-      oldest[1].close();
-    }
     return sibling;
   }
 
@@ -309,22 +300,10 @@ async function callAny<Response>(
         failure = error;
       }
     }
-    const isCutOff = (failure as ServiceError).code === status.UNAVAILABLE && !atollErrorOf(failure);
+    const { code, metadata } = failure as ServiceError;
+    // With an error code, the status comes from a handler.
+    const isCutOff = code === status.UNAVAILABLE && metadata.get(errorCodeKey).length === 0;
     if (!isCutOff || elapsedMillis() >= millisMaxEach) break;
   }
   throw unavailable(region, failure);
-}
-
-/** The `OperatingError` that a handler threw; `undefined` for all other failures of a call. */
-function atollErrorOf(error: unknown): OperatingError | undefined {
-  const { details, metadata } = error as ServiceError;
-  const [code] = metadata?.get(errorCodeKey) ?? [];
-  if (typeof code !== 'string' || !Object.hasOwn(errorCatalogue, code)) return undefined;
-  return new OperatingError(code as ErrorCode, details);
-}
-
-function unavailable(target: string, cause: unknown): PeerUnavailable {
-  const { code, details } = cause as ServiceError;
-  const reason = code === undefined ? String(cause) : `${status[code]} ${details}`;
-  return new PeerUnavailable(`${target}: ${reason}`, { cause });
 }

@@ -43,8 +43,10 @@ export class MessageStream {
 
   #open(): void {
     const { endpoint, method } = this.#options;
-    const stream = endpoint.openStream(method, () => {
-      if (stream === this.#stream) this.#stream = undefined;
+    const stream = endpoint.openStream(method, {
+      onEnd: () => {
+        if (stream === this.#stream) this.#stream = undefined;
+      },
     });
     this.#stream = stream;
     this.#openedAt = performance.now();

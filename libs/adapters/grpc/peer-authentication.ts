@@ -36,8 +36,11 @@ export interface CallDescription {
   readonly nonce: string;
 }
 
-/** Position of a message in a call: the index of a request message, the response, or the error instead of it. */
-export type MessagePosition = number | 'response' | 'error';
+/**
+ * Position of a message in a call: the index of a request message, the response, the index of a response in a stream, or the
+ * error instead of a response.
+ */
+export type MessagePosition = number | 'response' | `response ${number}` | 'error';
 
 const macBytes = 32;
 const nonceBytes = 16;

@@ -71,6 +71,27 @@ const clientAnswerMillis = 20_000;
 /** A connection without calls is closed after this time. The client opens another one with its next call. */
 const connectionIdleMillisMax = 300_000;
 
+/** A process sends new requests over another stream after this time, and ends the old one with its last response. */
+export const forwardStreamUseMillis = 600_000;
+/**
+ * The receiver accepts no message on an older stream. Otherwise an attacker could hold recorded commands back until their
+ * mutation ids are forgotten.
+ */
+export const forwardStreamAgeMillisMax = 2 * forwardStreamUseMillis;
+
+/** The messages of these names in `peer.proto`. */
+export interface Forwarded {
+  readonly id: number;
+  readonly payload: Uint8Array;
+  readonly isHeartbeat?: boolean;
+}
+
+export interface ForwardedResponse {
+  readonly id: number;
+  readonly payload: Uint8Array;
+  readonly failure?: { readonly code: string; readonly detail: string } | null;
+}
+
 const messageLimits: ChannelOptions = {
   'grpc.max_receive_message_length': peerMessageBytesMax,
   'grpc.max_send_message_length': peerMessageBytesMax,
@@ -84,12 +105,13 @@ export const peerServerOptions: ChannelOptions = {
   'grpc.max_connection_idle_ms': connectionIdleMillisMax,
 };
 
-/** For calls to a process of the same region: large traffic in both directions (see `connectionWindowBytes`). */
+/**
+ * For the stream to a process of the same region: large traffic in both directions (see `connectionWindowBytes`). It needs no
+ * pings, because the connection ends with the stream, which has pulses.
+ */
 export const siblingChannelOptions: ChannelOptions = {
   ...messageLimits,
-  'grpc.keepalive_time_ms': keepaliveMillis,
-  'grpc.keepalive_timeout_ms': keepaliveAnswerMillis,
-  'grpc.keepalive_permit_without_calls': 1,
+  'grpc-node.flow_control_window': narrowWindowBytes,
   'grpc.enable_retries': 0, // the callers decide which calls are safe to repeat
   'grpc.enable_channelz': 0, // saves a counter per message. Servers need it: without it, shutdown cannot end connections
   'grpc.enable_http_proxy': 0,
@@ -102,7 +124,9 @@ export const siblingChannelOptions: ChannelOptions = {
 /** For calls to another region: large traffic in both directions over a slow link. */
 export const peerChannelOptions: ChannelOptions = {
   ...siblingChannelOptions,
-  'grpc-node.flow_control_window': narrowWindowBytes,
+  'grpc.keepalive_time_ms': keepaliveMillis,
+  'grpc.keepalive_timeout_ms': keepaliveAnswerMillis,
+  'grpc.keepalive_permit_without_calls': 1,
 };
 
 /**
@@ -110,7 +134,7 @@ export const peerChannelOptions: ChannelOptions = {
  * strong commands do not queue behind events.
  */
 export const fetchChannelOptions: ChannelOptions = {
-  ...siblingChannelOptions,
+  ...peerChannelOptions,
   'grpc-node.flow_control_window': connectionWindowBytes,
 };
 

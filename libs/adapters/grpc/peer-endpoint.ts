@@ -8,6 +8,7 @@ import {
   type ServiceError,
   type StatusObject,
 } from '@grpc/grpc-js';
+import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 import { withTimeout } from '../system/with-timeout.js';
 import { signCall, type CallKey, type CallSecrets } from './peer-authentication.js';
 import {
@@ -46,15 +47,15 @@ const channelOptions = {
   fetch: fetchChannelOptions,
 };
 
-export type Method =
-  | 'Describe'
-  | 'FetchEvents'
-  | 'GetCursors'
-  | 'TransferEscrow'
-  | 'Request'
-  | 'ForwardCommand'
-  | 'RelayHeartbeat';
-export type StreamMethod = 'StreamHeartbeats' | 'StreamAcks' | 'StreamNotifications';
+export type Method = 'Describe' | 'FetchEvents' | 'GetCursors' | 'TransferEscrow' | 'Request';
+export type StreamMethod = 'StreamHeartbeats' | 'StreamAcks' | 'StreamNotifications' | 'Forward';
+
+export interface StreamListener<Response> {
+  /** Called for each verified response. A pulse is an empty one. */
+  readonly onResponse?: (response: Response) => void;
+  /** Called once, whatever the reason for the end. */
+  readonly onEnd: (cause: unknown) => void;
+}
 
 /** The sending end of a stream. */
 export interface MessageWriter {
@@ -73,7 +74,6 @@ export class PeerEndpoint {
   readonly #client: Client;
   /** Calls share one request for it. */
   #challenge: Promise<string> | undefined;
-  #callsInFlight = 0;
 
   constructor(options: EndpointOptions) {
     this.address = options.address;
@@ -86,30 +86,17 @@ export class PeerEndpoint {
     });
   }
 
-  /** Number of unary calls without a response yet. */
-  get callsInFlight(): number {
-    return this.#callsInFlight;
-  }
-
   /** @throws ServiceError of grpc-js, at the latest after `millisMax`; Error if the response is not from the region */
   async call<Response>(method: Method, request: object, millisMax: number): Promise<Response> {
     const { path, requestSerialize, responseDeserialize } = methodOf(method);
     const deadline = Date.now() + millisMax;
-    this.#callsInFlight += 1;
-    try {
-      const message = requestSerialize(request);
-      const response = await this.#callSigned(path, message, deadline);
-      return responseDeserialize(response) as Response;
-    } finally {
-      this.#callsInFlight -= 1;
-    }
+    return responseDeserialize(await this.#callSigned(path, requestSerialize(request), deadline)) as Response;
   }
 
-  /** Opens a stream. `onEnd` is called once, whatever the reason for the end. */
-  openStream(method: StreamMethod, onEnd: () => void): MessageWriter {
-    const { path, requestSerialize } = methodOf(method);
-    const opening = this.#openSigned(path, onEnd);
-    opening.catch(onEnd);
+  openStream<Response>(method: StreamMethod, listener: StreamListener<Response>): MessageWriter {
+    const { requestSerialize } = methodOf(method);
+    const opening = this.#openSigned(method, listener);
+    opening.catch(listener.onEnd);
     let index = 0;
     return {
       write(message, onWritten) {
@@ -145,7 +132,7 @@ export class PeerEndpoint {
       const signed = await this.#unary(path, key.sign(0, message), metadata, { deadline });
       const response = key.verify('response', signed);
       if (response === undefined) throw new Error(`the response is not from region ${this.#options.callee}`);
-      return Buffer.from(response.buffer, response.byteOffset, response.byteLength);
+      return asBuffer(response);
     } catch (error) {
       if (!isServiceError(error)) throw error;
       if (error.code === status.UNAUTHENTICATED) {
@@ -156,21 +143,35 @@ export class PeerEndpoint {
     }
   }
 
-  async #openSigned(
-    path: string,
-    onEnd: () => void,
+  async #openSigned<Response>(
+    method: StreamMethod,
+    { onResponse, onEnd }: StreamListener<Response>,
   ): Promise<{ readonly stream: ClientDuplexStream<Buffer, Buffer>; readonly key: CallKey }> {
+    const { path, responseDeserialize } = methodOf(method);
     const challenge = this.#currentChallenge();
     const { key, metadata } = await this.#sign(path, challenge, Date.now() + challengeMillisMax);
     const stream = this.#client.makeBidiStreamRequest<Buffer, Buffer>(path, sameBytes, sameBytes, metadata);
+    let cause: string | undefined;
+    const cancel = (reason: string): void => {
+      cause ??= reason;
+      stream.cancel();
+    };
     // A balancer answers the pings of the connection itself, also if the process behind it hangs.
-    const silence = setTimeout(() => stream.cancel(), pulseSilenceMillisMax).unref();
-    stream.on('data', () => silence.refresh());
+    const silence = setTimeout(cancel, pulseSilenceMillisMax, 'the process sends no pulse').unref();
+    let index = 0;
+    stream.on('data', (signed: Buffer) => {
+      if (cause !== undefined) return;
+      silence.refresh();
+      if (!onResponse) return;
+      const bytes = signed.length === 0 ? signed : key.verify(`response ${index++}`, signed);
+      if (bytes === undefined) cancel(`the response is not from region ${this.#options.callee}`);
+      else onResponse(responseDeserialize(asBuffer(bytes)) as Response);
+    });
     stream.on('error', () => undefined);
-    stream.once('status', ({ code }: StatusObject) => {
+    stream.once('status', (ended: StatusObject) => {
       clearTimeout(silence);
-      if (code === status.UNAUTHENTICATED) this.#forget(challenge);
-      onEnd();
+      if (ended.code === status.UNAUTHENTICATED) this.#forget(challenge);
+      onEnd(cause ?? ended);
     });
     return { stream, key };
   }
@@ -236,11 +237,22 @@ export class PeerEndpoint {
 /** Includes the time to connect. */
 const challengeMillisMax = 5000;
 
+/** @param cause an error or status of grpc-js, or any other reason */
+export function unavailable(target: string, cause: unknown): PeerUnavailable {
+  const { code, details } = cause as StatusObject;
+  const reason = code === undefined ? String(cause) : `${status[code]} ${details}`;
+  return new PeerUnavailable(`${target}: ${reason}`, { cause });
+}
+
+export function asBuffer({ buffer, byteOffset, byteLength }: Uint8Array): Buffer {
+  return Buffer.from(buffer, byteOffset, byteLength);
+}
+
 function sameBytes(bytes: Buffer): Buffer {
   return bytes;
 }
 
-function methodOf(method: Method | StreamMethod | 'GetChallenge') {
+export function methodOf(method: Method | StreamMethod | 'GetChallenge') {
   const definition = peerMethods()[method];
   if (definition === undefined) throw new Error(`peer.proto has no method ${method}`);
   return definition;

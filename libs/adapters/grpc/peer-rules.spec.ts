@@ -75,7 +75,7 @@ function openUnfinished(count: number, method: string): RawCall[] {
 }
 
 describe('the peer service', () => {
-  it.each(['Request', 'ForwardCommand', 'StreamHeartbeats', 'StreamAcks', 'StreamNotifications'])(
+  it.each(['Request', 'Forward', 'StreamHeartbeats', 'StreamAcks', 'StreamNotifications'])(
     'refuses %s without a token when the headers arrive',
     async (method) => {
       const calls = Array.from({ length: 100 }, () => raw.open(pathOf(method)));

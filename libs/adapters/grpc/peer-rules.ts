@@ -3,7 +3,7 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { plainStatus, type CallTicket, type ServiceRules } from './call-guard.js';
 import type { AuthenticatedCall, CallAuthenticator } from './peer-authentication.js';
-import { peerMessageBytesMax } from './peer-definition.js';
+import { peerMessageBytesMax, peerMethods } from './peer-definition.js';
 import type { Method, StreamMethod } from './peer-endpoint.js';
 import { publicRules } from './public-rules.js';
 import { certificateNameOf, isCertificateOf, type TlsCertificates } from './tls-certificates.js';
@@ -27,16 +27,15 @@ const allowedRegions: Readonly<Record<Method | StreamMethod, 'all' | 'own' | 'ot
   GetCursors: 'all',
   TransferEscrow: 'all',
   Request: 'all',
-  ForwardCommand: 'own',
-  RelayHeartbeat: 'own',
   StreamHeartbeats: 'others',
   StreamAcks: 'others',
   StreamNotifications: 'others',
+  Forward: 'own',
 };
 
 /** Calls in progress and incomplete messages of one region together: four of the largest messages. */
 const heldBytesMax = 4 * peerMessageBytesMax;
-/** Counted for each call until it ends. Bounds their number without limiting the commands that a busy process forwards. */
+/** Counted for each call until it ends. Bounds their number without limiting the strong commands of a busy region. */
 const callBytes = 1024;
 
 const authenticated = new WeakMap<Metadata, AuthenticatedCall>();
@@ -75,7 +74,8 @@ export function peerRules(options: PeerRulesOptions): ServiceRules {
         reject(`region ${caller} may not make this call`);
       const ticket = held.openCall(caller);
       authenticated.set(metadata, call);
-      return { ticket, messageBytesMax: peerMessageBytesMax, mayPause: method.startsWith('Stream') };
+      const mayPause = peerMethods()[method]?.requestStream === true;
+      return { ticket, messageBytesMax: peerMessageBytesMax, mayPause };
     },
     // The code that grpc-js uses for a message over its limit.
     statusOf: (error) =>

@@ -8,7 +8,6 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
-import { assert } from '@atoll/core/encoding/assert.js';
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
@@ -18,6 +17,7 @@ import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import { createCallGuard } from './call-guard.js';
 import { describeTo } from './check-peer.js';
+import { Outbox, payloadBytesMax } from './outbox.js';
 import type { CallKey } from './peer-authentication.js';
 import {
   decodeAck,
@@ -31,12 +31,15 @@ import {
 import {
   errorCodeKey,
   errorMacKey,
-  peerMethods,
+  forwardStreamAgeMillisMax,
   peerServerOptions,
   peerServiceDefinition,
   peerServiceName,
   pulseMillis,
+  type Forwarded,
+  type ForwardedResponse,
 } from './peer-definition.js';
+import { asBuffer, methodOf, type Method, type StreamMethod } from './peer-endpoint.js';
 import { authenticatedCall, peerRules, type PeerRulesOptions } from './peer-rules.js';
 import { serverCredentialsOf } from './tls-certificates.js';
 
@@ -49,7 +52,9 @@ export interface PeerServiceOptions extends PeerRulesOptions {
   readonly onAck: (region: string, ack: Ack) => void;
   /** `region` is the authenticated sender. */
   readonly onNotification: (region: string, payload: Uint8Array) => void;
-  /** Called for an unexpected error of a handler, which is a bug. The call ends. */
+  /** Called for each message with requests of another process of this region. */
+  readonly onForwarded?: () => void;
+  /** Called for an unexpected error of a handler, which is a bug. The call or the forwarded request fails. */
   readonly onFailed?: (call: string, error: unknown) => void;
 }
 
@@ -95,28 +100,20 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
     request: unary(options, 'Request', async ({ payload }: PayloadMessage, caller) => ({
       payload: await handlers.request(caller, payload),
     })),
-    forwardCommand: unary(options, 'ForwardCommand', async ({ payload }: PayloadMessage) => ({
-      payload: await handlers.forward(payload),
-    })),
-    relayHeartbeat: unary(options, 'RelayHeartbeat', async (message: HeartbeatMessage) => {
-      const heartbeat = decodeHeartbeat(message);
-      if (heartbeat === undefined) throw new OperatingError('invalid_request', 'invalid heartbeat');
-      handlers.relayHeartbeat(heartbeat);
-      return {};
-    }),
-    streamHeartbeats: stream(options, 'StreamHeartbeats', (caller, message: HeartbeatMessage) => {
+    forward: stream(options, 'Forward', (_caller, respond) => receiveForwarded(options, respond)),
+    streamHeartbeats: stream(options, 'StreamHeartbeats', (caller) => (message: HeartbeatMessage) => {
       const heartbeat = decodeHeartbeat(message);
       if (heartbeat?.region !== caller) return false;
       options.onHeartbeat(heartbeat);
       return true;
     }),
-    streamAcks: stream(options, 'StreamAcks', (caller, message: Ack) => {
+    streamAcks: stream(options, 'StreamAcks', (caller) => (message: Ack) => {
       const ack = decodeAck(message, region);
       if (ack === undefined) return false;
       options.onAck(caller, ack);
       return true;
     }),
-    streamNotifications: stream(options, 'StreamNotifications', (caller, { payload }: PayloadMessage) => {
+    streamNotifications: stream(options, 'StreamNotifications', (caller) => ({ payload }: PayloadMessage) => {
       options.onNotification(caller, Uint8Array.from(payload));
       return true;
     }),
@@ -147,7 +144,7 @@ export async function startPeerServer(address: string, options: PeerServiceOptio
 /** Verifies the request, and signs the response. */
 function unary<Request, Response extends object>(
   { onFailed, onRejected }: PeerServiceOptions,
-  method: string,
+  method: Method,
   handle: (request: Request, caller: string) => Promise<Response>,
 ) {
   const { responseSerialize } = methodOf(method);
@@ -168,15 +165,57 @@ function unary<Request, Response extends object>(
   };
 }
 
+/** Writes a response to a stream. `onWritten` is not called after the stream has ended. */
+type Respond = (response: object, onWritten: () => void) => void;
+
+/** Executes the items of one stream of another process concurrently. An item that fails does not affect the others. */
+function receiveForwarded({ handlers, onFailed, onForwarded }: PeerServiceOptions, respond: Respond) {
+  const endMillis = performance.now() + forwardStreamAgeMillisMax;
+  const outbox = new Outbox<ForwardedResponse>((responses, onWritten) => respond({ responses }, onWritten));
+  const execute = async ({ id, payload, isHeartbeat }: Forwarded): Promise<void> => {
+    try {
+      if (isHeartbeat) return handlers.relayHeartbeat(readRelayed(payload));
+      const response = await handlers.forward(payload);
+      if (response.byteLength > payloadBytesMax) throw new PeerUnavailable('the response is too large');
+      if (id > 0) outbox.add({ id, payload: response });
+    } catch (error) {
+      if (!isOperating(error)) onFailed?.('a request of another process', error);
+      const failure =
+        error instanceof OperatingError
+          ? { code: error.code, detail: error.message.slice(0, detailLengthMax) }
+          : { code: '', detail: 'the handler failed' };
+      if (id > 0) outbox.add({ id, payload: new Uint8Array(), failure });
+    }
+  };
+  return ({ items }: { readonly items: readonly Forwarded[] }): boolean => {
+    if (performance.now() > endMillis) throw new OperatingError('invalid_request', 'the stream is too old');
+    if (items.some(({ id }) => id > 0)) onForwarded?.();
+    for (const item of items) void execute(item);
+    return true;
+  };
+}
+
+/** `Outbox` counts only payloads, so the rest of a response must be small. */
+const detailLengthMax = 200;
+
+/** @throws OperatingError invalid_request */
+function readRelayed(payload: Uint8Array): Heartbeat {
+  const read = readMessage<HeartbeatMessage>('StreamHeartbeats', payload);
+  const heartbeat = 'code' in read ? undefined : decodeHeartbeat(read.message);
+  if (heartbeat === undefined) throw new OperatingError('invalid_request', 'invalid heartbeat');
+  return heartbeat;
+}
+
 /**
- * Handles a stream of messages from another region. `receive` returns false or throws an `OperatingError` for an invalid message, which
- * ends the stream with an error. So does any other error: a message of one region must not end this process.
+ * Handles a stream of messages. `open` returns their receiver. That returns false or throws an `OperatingError` for an invalid message,
+ * which ends the stream with an error. So does any other error: a message of one region must not end this process.
  */
 function stream<Message>(
   { onFailed, onRejected }: PeerServiceOptions,
-  method: string,
-  receive: (caller: string, message: Message) => boolean,
+  method: StreamMethod,
+  open: (caller: string, respond: Respond) => (message: Message) => boolean,
 ) {
+  const { responseSerialize } = methodOf(method);
   return (call: ServerDuplexStream<Buffer, Buffer>): void => {
     const { caller, key } = authenticatedCall(call.metadata);
     const pulse = setInterval(() => call.writableLength === 0 && call.write(Buffer.alloc(0)), pulseMillis);
@@ -192,13 +231,18 @@ function stream<Message>(
     };
     // The caller has closed or lost the stream. It opens another one later.
     for (const event of ['error', 'cancelled', 'end']) call.on(event, () => end(null));
+    let responseIndex = 0;
+    const receive = open(caller, (response, onWritten) => {
+      if (!hasEnded)
+        call.write(key.sign(`response ${responseIndex++}`, responseSerialize(response)), onWritten);
+    });
     let index = 0;
     call.on('data', (signed: Buffer) => {
       if (hasEnded) return;
       const read = readMessage<Message>(method, key.verify(index++, signed));
       if ('code' in read) return end(read);
       try {
-        if (!receive(caller, read.message)) end(invalidMessage(method));
+        if (!receive(read.message)) end(invalidMessage(method));
       } catch (error) {
         if (error instanceof OperatingError) return end(invalidMessage(method, error.message));
         onFailed?.(`${call.getPath()} from ${caller}`, error);
@@ -210,14 +254,13 @@ function stream<Message>(
 
 /** @param bytes `undefined` if their MAC is wrong */
 function readMessage<Message>(
-  method: string,
+  method: Method | StreamMethod,
   bytes: Uint8Array | undefined,
 ): { readonly message: Message } | (Partial<ServiceError> & { readonly code: status }) {
   if (bytes === undefined)
     return { code: status.PERMISSION_DENIED, details: 'the caller did not sign this message' };
   try {
-    const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    return { message: methodOf(method).requestDeserialize(buffer) as Message };
+    return { message: methodOf(method).requestDeserialize(asBuffer(bytes)) as Message };
   } catch {
     return invalidMessage(method);
   }
@@ -228,12 +271,6 @@ function invalidMessage(
   reason = 'the message is invalid, or names a region that is not the caller',
 ): Partial<ServiceError> & { readonly code: status } {
   return { code: status.INVALID_ARGUMENT, details: `${method}: ${reason}` };
-}
-
-function methodOf(method: string) {
-  const definition = peerMethods()[method];
-  assert(definition !== undefined, `peer.proto has the method ${method}`);
-  return definition;
 }
 
 /** Whether the error can occur in production. */

@@ -123,6 +123,10 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Commands that another process of the region forwarded to this one',
     labels: [],
   },
+  forwarded_messages_total: {
+    help: 'Messages in which other processes of the region forwarded commands and requests to this one. One can have many',
+    labels: [],
+  },
   elections_won_total: { help: 'Strong shards of which this region became the leader', labels: [] },
   leadership_checks_total: {
     help: 'Rounds in which a leader asked a majority to confirm that it still leads',

@@ -185,10 +185,15 @@ interface ConsensusPeers {
 /** Other processes of the same region. */
 export interface LocalProcesses {
   /**
-   * Forwards a command to the owner of its shard. The payload is encoded by `protocol/command-codec.ts`.
-   * @throws PeerUnavailable
+   * Sends a request, such as a command for the owner of its shard. The payload is encoded by `protocol/messages.ts`. Requests of
+   * the same moment begin in their order, and none waits for another.
+   *
+   * @throws PeerUnavailable if the outcome is unknown
+   * @throws OperatingError of the handler; overloaded or too_large if the request was not sent
    */
   forward(address: string, payload: Uint8Array): Promise<Uint8Array>;
+  /** The same without a response. Dropped if the process cannot be reached or its buffer is full. */
+  relay(address: string, payload: Uint8Array): void;
   /** Passes on a heartbeat of another region, without confirmation. */
   relayHeartbeat(address: string, heartbeat: Heartbeat): void;
 }

@@ -60,6 +60,7 @@ export type CounterName =
   | 'events_published_total'
   | 'publish_failures_total'
   | 'forwarded_commands_total'
+  | 'forwarded_messages_total'
   | 'elections_won_total'
   | 'leadership_checks_total'
   | 'policy_mismatch_total'

@@ -1,5 +1,4 @@
-import { OperatingError } from '@atoll/core/errors.js';
-import { PeerUnavailable, type LocalProcesses } from '../ports/peers.js';
+import type { LocalProcesses } from '../ports/peers.js';
 import type { Hashing } from '../ports/record-auth.js';
 import { decodeResponse, encodeLocalMessage, type LocalMessage, type Response } from './messages.js';
 
@@ -18,18 +17,16 @@ export class ProcessRequests {
    * @throws OperatingError the error that the process responded with
    */
   async one(address: string, message: Exclude<LocalMessage, OneWayMessage>): Promise<Response> {
-    return decodeResponse(await this.send(address, message), this.parts.hashing);
+    const { localProcesses, hashing } = this.parts;
+    return decodeResponse(
+      await localProcesses.forward(address, encodeLocalMessage(message, hashing)),
+      hashing,
+    );
   }
 
   /** Sends a message without a response. It is dropped if the process does not take it. */
   notify(address: string, message: OneWayMessage): void {
-    this.send(address, message).catch((error: unknown) => {
-      if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
-    });
-  }
-
-  private send(address: string, message: LocalMessage): Promise<Uint8Array> {
     const { localProcesses, hashing } = this.parts;
-    return localProcesses.forward(address, encodeLocalMessage(message, hashing));
+    localProcesses.relay(address, encodeLocalMessage(message, hashing));
   }
 }

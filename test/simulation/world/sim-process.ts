@@ -191,6 +191,7 @@ export class SimProcess {
         },
         localProcesses: {
           forward: (to, payload) => life.whenActive(peers.forward(to, payload)),
+          relay: (to, payload) => peers.relay(to, payload),
           relayHeartbeat: (to, heartbeat) => peers.relayHeartbeat(to, heartbeat),
         },
         auth: testAuth(region),
