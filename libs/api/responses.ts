@@ -306,6 +306,30 @@ export const caller = z
   .meta({ id: 'Caller' });
 export type CallerResponse = z.output<typeof caller>;
 
+export const routes = z
+  .strictObject({
+    region,
+    version: z
+      .string()
+      .meta({ description: 'Equal to the header Atoll-Routes while `processes` is current' }),
+    shards: z.number().int(),
+    partitionKeys: z.record(z.string(), z.string()).meta({
+      description: 'By type with a partition key: the text before which the key of an id ends',
+    }),
+    processes: z
+      .array(
+        z.strictObject({
+          id: z.string().meta({ description: 'As `/livez` of the process returns it' }),
+          address: z.string().meta({ description: '`host:port` of its HTTP server' }),
+          shards: z.array(z.number().int()).readonly(),
+        }),
+      )
+      .readonly()
+      .meta({ description: 'Empty if the region has one process, or names no addresses' }),
+  })
+  .meta({ id: 'Routes' });
+export type RoutesResponse = z.output<typeof routes>;
+
 export const conflictSummary = z
   .strictObject({
     fields: z.array(

@@ -17,6 +17,7 @@ describe('the types of the client', () => {
     expectTypeOf<keyof types.QueryPage>().toExtend<keyof responses.QueryResponse>();
     expectTypeOf<responses.WriteResponse>().toExtend<types.WriteResult>();
     expectTypeOf<responses.TransactionResponse>().toExtend<types.TransactionResult>();
+    expectTypeOf<responses.RoutesResponse>().toExtend<types.Routes>();
     expectTypeOf<keyof types.HistoryEntry>().toExtend<keyof responses.HistoryResponse['entries'][number]>();
     expectTypeOf<keyof types.HistoryPage>().toExtend<keyof responses.HistoryResponse>();
     expectTypeOf<keyof types.ChangedInPeriod>().toExtend<

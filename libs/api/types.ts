@@ -383,6 +383,21 @@ export interface Notice extends EntityRef {
   readonly time: HybridTime;
 }
 
+/** Which process of a region owns which shards. */
+export interface Routes {
+  /** Equal to the header `Atoll-Routes` while `processes` is current. */
+  readonly version: string;
+  readonly shards: number;
+  /** By type with a partition key: its `idBefore`. */
+  readonly partitionKeys: Readonly<Record<string, string>>;
+  readonly processes: readonly {
+    readonly id: string;
+    /** `host:port` */
+    readonly address: string;
+    readonly shards: readonly number[];
+  }[];
+}
+
 /** A declared entity type. */
 export interface EntityTypeDescription {
   readonly name: string;

@@ -22,6 +22,11 @@ export interface AtollOptions {
   readonly connectMillis?: number;
   /** A call is repeated until this time, in milliseconds. Default 15 000: longer than a strong type needs to find a new leader. */
   readonly timeoutMillis?: number;
+  /**
+   * Whether a call for an entity goes to the process that owns it, where the client can reach that. With `false`, all calls go to
+   * the addresses in `regions`. Default `true`.
+   */
+  readonly direct?: boolean;
 }
 
 /** One client for all regions. `D` is the type of the declaration: `connectAtoll<typeof declaration>(…)`. */
@@ -45,7 +50,7 @@ const refreshMillisDefault = 60_000;
 
 /** Sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
 export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D> {
-  const { regions: urls, nearest, token } = options;
+  const { regions: urls, nearest, token, direct = true, connectMillis = connectMillisDefault } = options;
   if (urls[nearest] === undefined) {
     const known = Object.keys(urls).join(', ');
     throw invalid(`nearest is "${nearest}", which is not one of the regions: ${known}`);
@@ -56,7 +61,13 @@ export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D>
   }
   const system = { name: options.system };
   const regions = Object.entries(urls).map(([region, url]) =>
-    createRegionClient({ region, system, url, ...(token !== undefined && { token }) }),
+    createRegionClient({
+      region,
+      system,
+      url,
+      ...(token !== undefined && { token }),
+      ...(direct && { direct: { connectMillis } }),
+    }),
   );
   return combineRegions(regions, options);
 }
@@ -70,7 +81,7 @@ export function combineRegions<D>(
     timeoutMillis = timeoutMillisDefault,
     refreshMillis = refreshMillisDefault,
     clock = systemClock,
-  }: Omit<AtollOptions, 'regions' | 'system' | 'token'> &
+  }: Omit<AtollOptions, 'regions' | 'system' | 'token' | 'direct'> &
     Partial<Pick<ClientContext, 'refreshMillis'>> & { readonly clock?: Clock },
 ): AtollClient<D> {
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));

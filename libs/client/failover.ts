@@ -3,6 +3,7 @@ import { RequestRefused, type AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import { decideRetry, noAttempts, showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { backoffMillis, classifyFailure } from './retry.js';
+import { ProcessFailed } from './routing/process-failed.js';
 
 /** A region that is down is asked at most this often whether it serves again. */
 const probeIntervalMillis = 1_000;
@@ -145,6 +146,7 @@ export class Failover {
   }
 
   private recordFailure(target: Target, error: AtollError): void {
+    if (error instanceof ProcessFailed) return;
     if (showsRegionDown(error)) target.isDown = true;
     else target.respondedMillis = this.clock.monotonicMillis();
     if (wasSentInVain(error)) this.retryBudget.failed();

@@ -1,6 +1,13 @@
-import { Agent, request as httpRequest, validateHeaderValue, type IncomingMessage } from 'node:http';
+import {
+  Agent,
+  request as httpRequest,
+  validateHeaderValue,
+  type ClientRequest,
+  type IncomingMessage,
+} from 'node:http';
 import { Agent as TlsAgent, request as httpsRequest } from 'node:https';
-import { TLSSocket } from 'node:tls';
+import { isIP, type Socket } from 'node:net';
+import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
 import { NoResponse, RequestRefused } from './errors.js';
 
 export interface HttpCall {
@@ -29,6 +36,7 @@ export interface HttpConnection {
   call(call: HttpCall): Promise<HttpResponse>;
   /** Resolves when the headers have arrived. The body has no timeout; the caller reads it. @throws as `call` */
   open(call: HttpCall): Promise<IncomingMessage>;
+  /** Calls in progress fail, also those that wait for a connection. */
   close(): void;
 }
 
@@ -43,6 +51,16 @@ export interface ExpectedRegion {
   readonly system: ExpectedSystem;
 }
 
+/** One of the processes behind a URL. */
+export interface ProcessTarget {
+  /** `host:port`. The scheme stays that of the URL, and the certificate must be valid for the host of the URL. */
+  readonly address: string;
+  /** Time for each new connection. */
+  readonly connectMillis: number;
+  /** Called when a connection has ended, for any reason. */
+  readonly onDisconnect?: () => void;
+}
+
 /** The HTTP status of `wrong_region`. */
 export const misdirectedStatus = 421;
 
@@ -52,19 +70,26 @@ const socketsMax = 64;
 /**
  * @param url for example `http://127.0.0.1:7410`; a path in it is a prefix of all requests
  * @param name of the connection in error messages
+ * @param target gets the calls in place of the URL
  */
 export function connectHttp(
   url: string,
   token?: string,
   name = url,
   expected?: ExpectedRegion,
+  target?: ProcessTarget,
 ): HttpConnection {
-  const base = new URL(url);
-  const host = base.hostname.replace(/^\[(.*)\]$/, '$1');
+  const named = new URL(url);
+  const base = target ? new URL(`${named.protocol}//${target.address}`) : named;
+  const host = hostOf(base);
   const prefix = base.pathname.replace(/\/+$/, '');
   const secure = base.protocol === 'https:';
-  const agent = new (secure ? TlsAgent : Agent)({ keepAlive: true, maxSockets: socketsMax });
+  const pool = { keepAlive: true, maxSockets: socketsMax };
+  const agent = secure
+    ? new TlsAgent({ ...pool, ...(target && certifiedAs(hostOf(named))) })
+    : new Agent(pool);
   const send = secure ? httpsRequest : httpRequest;
+  const inProgress = new Set<ClientRequest>();
 
   const open = async (call: HttpCall, useAgent = true): Promise<IncomingMessage> => {
     const body = call.body === undefined ? undefined : Buffer.from(JSON.stringify(call.body), 'utf8');
@@ -107,7 +132,12 @@ export function connectHttp(
         call.timeoutMillis,
       );
       outgoing.on('error', fail);
-      outgoing.once('close', () => clearTimeout(timer));
+      if (useAgent) inProgress.add(outgoing);
+      outgoing.once('close', () => {
+        clearTimeout(timer);
+        inProgress.delete(outgoing);
+      });
+      if (target) outgoing.once('socket', (socket) => watchSocket(socket, target));
       outgoing.once('response', (response) => {
         if (!useAgent) clearTimeout(timer);
         const refusal = expected && checkSender(response, expected, name);
@@ -130,8 +160,35 @@ export function connectHttp(
         throw new NoResponse(`${name}: ${(error as Error).message}`, true, { cause: error });
       }
     },
-    close: () => agent.destroy(),
+    close() {
+      // The agent alone would open new connections for the calls that wait.
+      for (const outgoing of inProgress) outgoing.destroy(new Error('the connection was closed'));
+      agent.destroy();
+    },
   };
+}
+
+function hostOf({ hostname }: URL): string {
+  return hostname.replace(/^\[(.*)\]$/, '$1');
+}
+
+function certifiedAs(host: string): ConnectionOptions {
+  return {
+    // TLS does not allow an IP address as the name of a server.
+    servername: isIP(host) === 0 ? host : '',
+    checkServerIdentity: (_address, certificate) => checkServerIdentity(host, certificate),
+  };
+}
+
+function watchSocket(socket: Socket, { connectMillis, onDisconnect }: ProcessTarget): void {
+  if (!socket.connecting) return;
+  const late = () => socket.destroy(new Error(`no connection within ${connectMillis} ms`));
+  const timer = setTimeout(late, connectMillis);
+  socket.once('connect', () => clearTimeout(timer));
+  socket.once('close', () => {
+    clearTimeout(timer);
+    onDisconnect?.();
+  });
 }
 
 /**

@@ -5,9 +5,12 @@ import {
   connectHttp,
   misdirectedStatus,
   type ExpectedSystem,
+  type HttpConnection,
   type HttpResponse,
   type HttpCall,
 } from './http-connection.js';
+import { readByOwner } from './routing/read-by-owner.js';
+import { ShardRouter } from './routing/shard-router.js';
 import type {
   BarrierState,
   BatchChange,
@@ -28,6 +31,7 @@ import type {
   Moment,
   Problem,
   QueryPage,
+  Routes,
   TransactionChange,
   TransactionResult,
   WriteResult,
@@ -85,6 +89,8 @@ export interface RegionClient {
   remove(entity: EntityRef, options: WriteOptions): Promise<WriteResult>;
   /** Not atomic. One outcome per change, in the same order. */
   batch(changes: readonly BatchChange[], options?: AcksOptions): Promise<BatchResult>;
+  /** Only with the option `direct`: groups items so that a call for one group goes to the owner of all its entities. */
+  readonly groupByOwner?: ShardRouter['groupByOwner'];
   /** Atomic. At most 100 entities of strong types that share a partition key. */
   transact(
     changes: readonly TransactionChange[],
@@ -143,6 +149,11 @@ export interface RegionClientOptions {
   readonly token?: string;
   /** Time for a response, in addition to the maximum wait in the region. Default 10 s. */
   readonly timeoutMillis?: number;
+  /**
+   * Calls for an entity go to the process that owns it, where that can be reached. The caller must repeat those that fail with
+   * `unavailable`. Absent: all calls go to `url`.
+   */
+  readonly direct?: { readonly connectMillis: number };
 }
 
 const timeoutMillisDefault = 10_000;
@@ -150,7 +161,9 @@ const timeoutMillisDefault = 10_000;
 const regionWaitMillisDefault = 5_000;
 
 interface Call extends Omit<HttpCall, 'timeoutMillis'> {
-  readonly options?: AcksOptions;
+  readonly options?: AcksOptions | undefined;
+  /** The owner of this entity serves the call best. */
+  readonly entity?: EntityRef | undefined;
 }
 
 export function createRegionClient({
@@ -159,28 +172,55 @@ export function createRegionClient({
   url,
   token,
   timeoutMillis = timeoutMillisDefault,
+  direct,
 }: RegionClientOptions): RegionClient {
   const name = `${region} at ${url}`;
-  const connection = connectHttp(url, token, name, { region, system });
+  const expected = { region, system };
+  const connection = connectHttp(url, token, name, expected);
+  const router: ShardRouter | undefined =
+    direct &&
+    new ShardRouter({
+      url,
+      connectMillis: direct.connectMillis,
+      fetchRoutes: () => get<Routes>('/v1/routes'),
+      connect: (target, secret) =>
+        connectHttp(
+          url,
+          secret === 'with token' ? token : undefined,
+          `${region} at ${target.address}`,
+          expected,
+          target,
+        ),
+    });
 
-  const call = async ({ options, headers, ...rest }: Call): Promise<HttpResponse> => {
-    const response = await connection.call({
+  const send = async (to: HttpConnection, { options, headers, ...rest }: Call): Promise<HttpResponse> => {
+    const response = await to.call({
       ...rest,
       headers: { ...callHeaders(options), ...headers },
       timeoutMillis: timeoutMillis + (options?.maxWaitMillis ?? regionWaitMillisDefault),
       signal: options?.signal,
     });
-    if (response.status >= 400) throw errorOf(response, name);
+    router?.noteResponse(response);
+    if (response.status >= 400) throw errorOf(response, to.name);
     return response;
+  };
+  const call = (one: Call): Promise<HttpResponse> => {
+    const owner = one.entity && router?.ownerOf(one.entity);
+    return owner ? owner.call((to) => send(to, one), one.options?.signal) : send(connection, one);
   };
   const json = async <Body>(options: Call): Promise<Body> => parse<Body>(await call(options), name);
   const get = <Body>(path: string, options?: CallOptions): Promise<Body> =>
     json<Body>({ method: 'GET', path, ...(options ? { options } : {}) });
+  const reading = reads(json, get);
 
   return {
     region,
     url,
-    ...reads(json, get),
+    ...reading,
+    ...(router && {
+      readMany: readByOwner(router, reading.readMany),
+      groupByOwner: (items, entityOf) => router.groupByOwner(items, entityOf),
+    }),
     ...writes(json),
     ...conflictCalls(json, get),
     types: async (options) =>
@@ -210,7 +250,10 @@ export function createRegionClient({
         throw error;
       }
     },
-    close: () => connection.close(),
+    close() {
+      router?.close();
+      connection.close();
+    },
   };
 }
 
@@ -228,9 +271,9 @@ function reads(
   RegionClient,
   'read' | 'readPast' | 'listChanged' | 'readMany' | 'list' | 'query' | 'history' | 'writeStatus'
 > {
-  const readAt = async (path: string, entity: EntityRef, options?: CallOptions): Promise<EntityRead> => {
+  const orMissing = async (entity: EntityRef, reading: Promise<EntityRead>): Promise<EntityRead> => {
     try {
-      return await get<EntityRead>(path, options);
+      return await reading;
     } catch (error) {
       if (error instanceof RequestRefused && error.code === 'not_found')
         return missing(entity, error.problem);
@@ -238,20 +281,23 @@ function reads(
     }
   };
   return {
-    read: (entity, options) => readAt(entityPath(entity), entity, options),
+    read: (entity, options) =>
+      orMissing(entity, json({ method: 'GET', path: entityPath(entity), options, entity })),
     readPast: (entity, moment, options) =>
-      readAt(`${entityPath(entity)}/past?${queryOf({ ...moment })}`, entity, options),
+      orMissing(entity, get(`${entityPath(entity)}/past?${queryOf({ ...moment })}`, options)),
     listChanged(type, query, options) {
       const path = `/v1/entities/${encodeURIComponent(type)}/changed`;
       return json<ChangedPage>({ method: 'POST', path, body: query, ...(options ? { options } : {}) });
     },
     readMany(type, ids, options) {
       const path = `/v1/entities/${encodeURIComponent(type)}/get`;
+      const entity = { type, id: ids[0] ?? '' };
       return json<EntityPage>({
         method: 'POST',
         path,
         body: { ids, texts: options?.texts },
-        ...(options ? { options } : {}),
+        options,
+        entity,
       });
     },
     list: (type, page, options) =>
@@ -303,11 +349,18 @@ function writes(json: JsonCall): Pick<RegionClient, 'change' | 'remove' | 'batch
   return {
     change(entity, body, options) {
       const path = `${entityPath(entity)}/changes`;
-      return json<WriteResult>({ method: 'POST', path, body, headers: writeHeaders(options), options });
+      return json<WriteResult>({
+        method: 'POST',
+        path,
+        body,
+        headers: writeHeaders(options),
+        options,
+        entity,
+      });
     },
     remove(entity, options) {
       const headers = writeHeaders(options);
-      return json<WriteResult>({ method: 'DELETE', path: entityPath(entity), headers, options });
+      return json<WriteResult>({ method: 'DELETE', path: entityPath(entity), headers, options, entity });
     },
     transact(changes, options) {
       const headers = writeHeaders(options);
@@ -317,17 +370,17 @@ function writes(json: JsonCall): Pick<RegionClient, 'change' | 'remove' | 'batch
         body: { changes, note: options.note },
         headers,
         options,
+        entity: changes[0],
       });
     },
-    batch(changes, options) {
-      const call: Call = {
+    batch: (changes, options) =>
+      json<BatchResult>({
         method: 'POST',
         path: '/v1/batch',
         body: { changes },
-        ...(options ? { options } : {}),
-      };
-      return json<BatchResult>(call);
-    },
+        options,
+        entity: changes[0],
+      }),
   };
 }
 

@@ -1,5 +1,6 @@
 import type { Problem } from '@atoll/api/types.js';
 import { isBadGateway, NoResponse, RequestRefused, type AtollError } from './errors.js';
+import { ProcessFailed } from './routing/process-failed.js';
 
 /** The failed attempts of one call. Regions are given by their names. */
 export interface Attempts {
@@ -36,6 +37,9 @@ export type RetryDecision =
 export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
   const { error, region, regions, down, isBudgetSpent, isPastDeadline } = failure;
   if (error.code === 'overloaded' && isBudgetSpent) return { kind: 'fail', error };
+  // The next attempt goes to the configured address of the region, which shows whether the region is down.
+  if (error instanceof ProcessFailed && !isPastDeadline && !down.includes(region))
+    return { kind: 'send', regions: [region], attempts: before };
 
   const attempts = withFailure(before, failure);
   const { failed, refused, refusal } = attempts;

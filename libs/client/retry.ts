@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NoResponse, RequestRefused, type AtollError } from './errors.js';
-import type { RegionClient } from './region-client.js';
 import type { WriteResult } from '@atoll/api/types.js';
 
 /** Result of `retryWrite`. */
@@ -32,9 +31,9 @@ const pauseMillisMax = 1_000;
  *
  * @param send must use the same mutation id in every attempt, so that the command is executed at most once
  */
-export async function retryWrite(
-  regions: readonly RegionClient[],
-  send: (region: RegionClient) => Promise<WriteResult>,
+export async function retryWrite<Region>(
+  regions: readonly Region[],
+  send: (region: Region) => Promise<WriteResult>,
   { timeoutMillis, triesPerRegion = triesPerRegionDefault, signal }: RetryOptions,
 ): Promise<RetryOutcome> {
   const deadline = performance.now() + timeoutMillis;

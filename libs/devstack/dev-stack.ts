@@ -98,6 +98,8 @@ export interface DevStack extends DatabaseFaults {
 export interface OwnedDevStack extends DevStack {
   /** Sets the port to which the link of the clients of a region leads. Default: `ports.http`. */
   clientTarget(region: string, port: number): void;
+  /** Opens a further port in the link of the clients of a region, which leads to `port`. Returns its `host:port`. */
+  addClientAddress(region: string, port: number): Promise<string>;
   /** To be called when the service of a region has started or ended. Until it runs again, its clients are refused. */
   serviceRuns(region: string, isRunning: boolean): Promise<void>;
   /** Ends all processes of the stack, and removes its locks and temporary data. May be called more than once. */

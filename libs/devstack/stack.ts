@@ -304,30 +304,29 @@ function assemble(parts: {
       throw new DevStackError('not_found', `a region has the servers postgres and kafka, not ${part}`);
     return found;
   };
-  const clientLink = (region: string): RegionLink | undefined =>
-    links.find(({ from, to }) => from === fromClients && to === region);
+  const link = (from: string, to: string): RegionLink => {
+    const found = links.find((one) => one.from === from && one.to === to);
+    if (found === undefined) throw new DevStackError('not_found', `there is no link ${from}->${to}`);
+    return found;
+  };
   return {
     descriptor,
     regions,
     region: (name) => findRegion(regions, name, descriptor),
-    link(from, to) {
-      const found = links.find((link) => link.from === from && link.to === to);
-      if (found === undefined) throw new DevStackError('not_found', `there is no link ${from}->${to}`);
-      return found;
-    },
+    link,
     kill: async (region, part) => server(region, part).kill(),
     start: async (region, part) => server(region, part).start(),
     ...databaseFaultsBy((fault, region) => server(region, 'postgres').faults[fault]()),
     pid: async (region, part) => server(region, part).pid(),
     async grpcTarget(region, port) {
       findRegion(regions, region, descriptor);
-      for (const link of links)
-        if (link.to === region && link.from !== fromClients) link.setTarget({ host: '127.0.0.1', port });
+      for (const one of links)
+        if (one.to === region && one.from !== fromClients) one.setTarget({ host: '127.0.0.1', port });
     },
-    clientTarget: (region, port) => clientLink(region)?.setTarget({ host: '127.0.0.1', port }),
-    async serviceRuns(region, isRunning) {
-      await clientLink(region)?.listen(isRunning);
-    },
+    clientTarget: (region, port) => link(fromClients, region).setTarget({ host: '127.0.0.1', port }),
+    addClientAddress: async (region, port) =>
+      `127.0.0.1:${await link(fromClients, region).addPort({ host: '127.0.0.1', port })}`,
+    serviceRuns: (region, isRunning) => link(fromClients, region).listen(isRunning),
     stop,
   };
 }

@@ -97,7 +97,10 @@ export class MemoryDatabase {
     string,
     { readonly topic: string; readonly partition: number; readonly offset: string }
   >();
-  readonly processes = new Map<string, { readonly address: string; readonly lastSeenMillis: number }>();
+  readonly processes = new Map<
+    string,
+    { readonly address: string; readonly clientAddress?: string | undefined; readonly lastSeenMillis: number }
+  >();
   readonly nowMillis: () => number;
   mutationHorizonMillis = 0;
   renewals = 0;

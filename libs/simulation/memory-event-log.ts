@@ -108,13 +108,13 @@ export class MemoryEventLog implements EventLog {
   }
 
   async renew(
-    process: ProcessAddress,
+    process: Omit<ProcessRow, 'ageMillis'>,
     shards: readonly OwnedShard[],
     leaseMillis: number,
   ): Promise<readonly number[]> {
     const now = this.database.nowMillis();
     const { processes } = this.database;
-    processes.set(process.id, { address: process.address, lastSeenMillis: now });
+    processes.set(process.id, { ...process, lastSeenMillis: now });
     for (const [id, row] of processes)
       if (now - row.lastSeenMillis > processForgottenMillis) processes.delete(id);
 
@@ -149,7 +149,7 @@ export class MemoryEventLog implements EventLog {
   async processes(): Promise<readonly ProcessRow[]> {
     const now = this.database.nowMillis();
     return [...this.database.processes]
-      .map(([id, row]) => ({ id, address: row.address, ageMillis: now - row.lastSeenMillis }))
+      .map(([id, { lastSeenMillis, ...row }]) => ({ ...row, id, ageMillis: now - lastSeenMillis }))
       .sort((a, b) => compareBytes(a.id, b.id));
   }
 

@@ -3,13 +3,14 @@ import { once } from 'node:events';
 import { request as httpRequest } from 'node:http';
 import { Agent, get } from 'node:https';
 import { connect } from 'node:net';
-import type { TLSSocket } from 'node:tls';
+import { getCACertificates, setDefaultCACertificates, type TLSSocket } from 'node:tls';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { credentials, makeClientConstructor, type ServiceError } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { createRegionClient } from '@atoll/client/admin';
+import { connectHttp } from '@atoll/client/internal';
 import { CertificateAuthority } from './certificate-authority.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 
@@ -54,6 +55,22 @@ it('a client names the cause if it does not trust the certificate', async () => 
   const client = createRegionClient({ region: 'us', url: base });
   await expect(client.types()).rejects.toThrow(/certificate is not trusted; .* NODE_EXTRA_CA_CERTS/);
   client.close();
+});
+
+it('a client that calls a process expects the certificate of the configured address', async (context) => {
+  const trusted = getCACertificates();
+  setDefaultCACertificates([authority.cert]);
+  context.onTestFinished(() => setDefaultCACertificates(trusted));
+  const callBehind = (url: string) => {
+    const target = { address: new URL(base).host, connectMillis: 60_000 };
+    const connection = connectHttp(url, undefined, url, undefined, target);
+    return connection
+      .call({ method: 'GET', path: '/livez', timeoutMillis: 60_000 })
+      .finally(() => connection.close());
+  };
+  expect(await callBehind('https://us.atoll.internal/gateway')).toMatchObject({ status: 200 });
+  for (const other of ['https://eu.atoll.internal', 'https://10.0.0.1'])
+    await expect(callBehind(other)).rejects.toThrow('its certificate is for another host name');
 });
 
 describe('HTTP and gRPC over TLS', () => {

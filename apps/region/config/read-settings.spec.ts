@@ -317,6 +317,19 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     );
   });
 
+  it.each([
+    [{ ATOLL_HTTP: '0.0.0.0:80' }, '10.1.2.3:80'],
+    [{ ATOLL_HTTP: '[::]:7410', ATOLL_ADVERTISE: '[fd00::7]:7420' }, '[fd00::7]:7410'],
+    [{ ATOLL_HTTP: '10.9.9.9:7410' }, '10.9.9.9:7410'],
+    [{ ATOLL_HTTP: '0.0.0.0:0' }, undefined],
+    [{ ATOLL_ADVERTISE_HTTP: 'host-7:31000' }, 'host-7:31000'],
+    [{ ATOLL_ADVERTISE_HTTP: 'none' }, undefined],
+  ])('name the address of the process for clients: %j', async (given, expected) => {
+    const tokens = `[{ token: ${token}, role: read, name: a }]`;
+    const environment = { ...valid, ATOLL_TOKENS: tokens, ATOLL_ADVERTISE: '10.1.2.3:7420', ...given };
+    expect((await readSettings(environment)).advertiseHttp).toBe(expected);
+  });
+
   it('never show a secret in an error', async () => {
     const result = readSettings({
       ...valid,

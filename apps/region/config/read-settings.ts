@@ -47,7 +47,7 @@ function withNamesOfFile(message: string, found: FoundSettings): string {
   return message.replace(/\b(ATOLL_[A-Z_]+)(?:=('[^']*'|\S+))?/g, (all, variable: string, value?: string) => {
     const [name] = definitions.find(([, { env }]) => env === variable) ?? [];
     // Each process has its own `advertise`, and all have the same file.
-    if (name === undefined || name === 'advertise') return all;
+    if (name === undefined || name === 'advertise' || name === 'advertiseHttp') return all;
     if (found[name] !== undefined && found[name].folder === undefined) return all;
     return value === undefined ? `\`${name}\`` : `\`${name}: ${value.replace(/^'|'$/g, '')}\``;
   });
@@ -63,7 +63,8 @@ async function complete(parsed: ParsedSettings): Promise<Settings> {
   const { tls, kafkaTls, kafkaSasl, ...plain } = parsed;
   const security = { kafkaTls, kafkaSasl };
   const regions = [...plain.kafka.keys()];
-  const settings = { ...plain, advertise: parsed.advertise ?? formatEndpoint(parsed.grpc) };
+  const advertise = parsed.advertise ?? formatEndpoint(parsed.grpc);
+  const settings = { ...plain, advertise, advertiseHttp: advertisedHttp(parsed, advertise) };
   const conflicts = [...conflictsBetween(settings), ...securityConflicts(security, regions)];
   if (conflicts.length > 0) throw new SettingsError(conflicts.join('\n'));
   await checkPostgresFiles(settings.postgresUrl);
@@ -72,6 +73,12 @@ async function complete(parsed: ParsedSettings): Promise<Settings> {
     ...(tls === undefined ? {} : { certificates: await readCertificates(tls, settings.region) }),
     kafkaSecurity: await readSecurity(security, regions),
   };
+}
+
+function advertisedHttp({ advertiseHttp, http }: ParsedSettings, advertise: string): string | undefined {
+  if (advertiseHttp !== undefined) return advertiseHttp === 'none' ? undefined : advertiseHttp;
+  if (http.port === 0) return undefined;
+  return isWildcard(http.host) ? advertise.replace(/\d+$/, String(http.port)) : formatEndpoint(http);
 }
 
 export function formatEndpoint({ host, port }: Endpoint): string {

@@ -315,6 +315,13 @@ export const settingDefinitions = {
     description:
       'gRPC address of this process for the other processes of its region, never that of a balancer. Default: `ATOLL_GRPC`',
   },
+  advertiseHttp: {
+    env: 'ATOLL_ADVERTISE_HTTP',
+    example: '127.0.0.1:7410',
+    schema: z.union([address, z.literal('none')]).optional(),
+    description:
+      'HTTP address of this process for [clients that call the owner of a shard](balancers.md#the-client-library-calls-the-owner), never that of a balancer. With `none`, all requests pass the balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
+  },
   stopDelaySeconds: {
     env: 'ATOLL_STOP_DELAY_SECONDS',
     example: '5',

@@ -17,6 +17,7 @@ export function engineConfigOf(
   return {
     processId,
     address: settings.advertise,
+    clientAddress: settings.advertiseHttp,
     types,
     allRegions,
     closedRegions: [...settings.publicKeys.keys()].filter((region) => !allRegions.includes(region)),

@@ -58,6 +58,23 @@ export class CallerController {
 }
 
 @Tag('entities')
+@Controller('v1/routes')
+export class RoutesController {
+  constructor(@Inject(REGION_API) private readonly api: RegionApi) {}
+
+  @Get()
+  @Operation({
+    name: 'GetRoutes',
+    summary: 'The address and the shards of each process, for clients that call the owner of an entity',
+    role: 'read',
+    response: responses.routes,
+  })
+  get() {
+    return this.api.routes();
+  }
+}
+
+@Tag('entities')
 @Controller('v1/entities/:type')
 export class EntitiesController {
   constructor(@Inject(REGION_API) private readonly api: RegionApi) {}

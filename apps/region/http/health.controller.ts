@@ -6,7 +6,9 @@ import type { RegionApi } from '../operations/region-api.js';
 import { REGION_API, TELEMETRY } from '../injection-tokens.js';
 import { Operation, Tag } from './openapi/operation.decorator.js';
 
-const live = z.strictObject({ status: z.literal('live'), region: z.string() }).meta({ id: 'Live' });
+const live = z
+  .strictObject({ status: z.literal('live'), region: z.string(), process: z.string() })
+  .meta({ id: 'Live' });
 const ready = z.strictObject({ status: z.literal('ready'), region: z.string() }).meta({ id: 'Ready' });
 
 @Tag('health')
@@ -20,7 +22,7 @@ export class HealthController {
   @Get('livez')
   @Operation({ name: 'IsLive', summary: 'The process responds', role: 'none', response: live })
   live(): Result<z.output<typeof live>> {
-    return { body: { status: 'live', region: this.api.region } };
+    return { body: { status: 'live', region: this.api.region, process: this.api.processId() } };
   }
 
   @Get('readyz')

@@ -30,7 +30,12 @@ import { AdminController } from './admin.controller.js';
 import { BarriersController } from './barriers.controller.js';
 import { ConflictsController } from './conflicts.controller.js';
 import { DocsController } from './docs.controller.js';
-import { CallerController, EntitiesController, TypesController } from './entities.controller.js';
+import {
+  CallerController,
+  EntitiesController,
+  RoutesController,
+  TypesController,
+} from './entities.controller.js';
 import { FeedController } from './feed.controller.js';
 import { HealthController } from './health.controller.js';
 import type { OpenApiDocument } from './openapi/document.js';
@@ -45,6 +50,7 @@ const describedControllers = [
   EntitiesController,
   CallerController,
   TypesController,
+  RoutesController,
   BatchController,
   TransactionsController,
   ConflictsController,
@@ -95,6 +101,7 @@ export class HttpModule implements OnModuleInit, BeforeApplicationShutdown, OnAp
       failures: this.failures,
       admission: this.engine.process.admission,
       isStopping: this.api.isStopping,
+      routesVersion: this.api.routesVersion,
       problems: this.problems,
     });
   }

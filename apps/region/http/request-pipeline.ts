@@ -20,6 +20,7 @@ export interface PipelineOptions extends Addressee {
   readonly failures: AuthenticationFailures;
   readonly admission: Admission;
   readonly isStopping: () => boolean;
+  readonly routesVersion: () => string | undefined;
   /** The global filter of the application. It sends an error of any step as a problem. */
   readonly problems: ErrorResponseFilter;
 }
@@ -27,7 +28,7 @@ export interface PipelineOptions extends Addressee {
 /** Installs every step that an HTTP request passes, in order. */
 export function installRequestPipeline(
   fastify: FastifyInstance,
-  { system, region, tokens, failures, admission, isStopping, problems }: PipelineOptions,
+  { system, region, tokens, failures, admission, isStopping, routesVersion, problems }: PipelineOptions,
 ): void {
   const delay = new QueueingDelay();
   fastify.server.on('connection', (socket) => delay.connectionAccepted(socket));
@@ -42,6 +43,8 @@ export function installRequestPipeline(
         'atoll-request-id': request.id,
         'cache-control': 'no-store',
       });
+      const routes = routesVersion();
+      if (routes !== undefined) reply.header('atoll-routes', routes);
       // A balancer of connections moves a client to another process only with its next connection.
       if (isStopping()) reply.header('connection', 'close');
       // 2. Check that the request is for this region. Identify the caller, and check its role. Nothing of the body is read yet.

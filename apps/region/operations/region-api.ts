@@ -10,6 +10,7 @@ import { feedOperations } from './feed.js';
 import { clusterOperations, statusOperations } from './operators.js';
 import type { RequestContext } from './request-context.js';
 import type { Result } from './result.js';
+import { routeOperations } from './routes.js';
 import { toAtollError } from './to-atoll-error.js';
 import { writeOperations } from './writes.js';
 
@@ -24,10 +25,12 @@ export function createRegionApi(context: ApiContext) {
     isStopping ? new OperatingError('unavailable', 'this process is about to stop') : service.whyNotReady();
   return {
     region,
+    processId: (): string => service.identity.processId,
     ...entityOperations(context),
     ...writeOperations(context),
     ...conflictOperations(context),
     ...feedOperations(context),
+    ...routeOperations(context),
     // The stop of one process is no problem of the region.
     ...statusOperations(context, () => service.whyNotReady()),
     ...clusterOperations(context),

@@ -79,7 +79,7 @@ export function readRequestContext(headers: RequestHeaders): RequestContext {
 const knownHeaders: ReadonlySet<string> = new Set([
   ...['atoll-session', 'atoll-consistency', 'atoll-acks', 'atoll-max-wait'],
   ...['atoll-expect-region', 'atoll-expect-system'],
-  ...['atoll-system', 'atoll-region', 'atoll-request-id', 'atoll-staleness-ms'],
+  ...['atoll-system', 'atoll-region', 'atoll-request-id', 'atoll-staleness-ms', 'atoll-routes'],
 ]);
 
 /** Without this check, a misspelt header would silently weaken the guarantees of the request. */

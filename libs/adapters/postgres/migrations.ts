@@ -393,6 +393,10 @@ create table atoll.freshness (
 ) with (fillfactor = 10);
 `;
 
+const clientAddresses = `
+alter table atoll.process add column client_address text;
+`;
+
 export const migrations: readonly Migration[] = [
   { number: 1, name: `initial schema, format ${storedFormat}`, sql: tables + views },
   { number: 2, name: 'process secrets', sql: processSecrets },
@@ -403,6 +407,7 @@ export const migrations: readonly Migration[] = [
   { number: 7, name: 'indexes', sql: indexes },
   { number: 8, name: 'name of the system', sql: systemName },
   { number: 9, name: 'freshness', sql: freshness },
+  { number: 10, name: 'client addresses', sql: clientAddresses },
 ];
 
 /** What the database records about an applied step. It differs if the step was changed later. */

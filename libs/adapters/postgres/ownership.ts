@@ -115,7 +115,7 @@ const renewShards: Statement = {
       where shard_owner.shard = locked.shard and shard_owner.owner_epoch = given.owner_epoch
       returning shard_owner.shard
     ), seen as (
-      insert into atoll.process (id, address, last_seen) values ($4, $5, clock_timestamp())
+      insert into atoll.process (id, address, client_address, last_seen) values ($4, $5, nullif($6, ''), clock_timestamp())
       on conflict (id) do update set address = excluded.address, last_seen = excluded.last_seen
     ), expired as (
       delete from atoll.process where id <> $4 and last_seen < clock_timestamp() - interval '1 hour'
@@ -125,11 +125,11 @@ const renewShards: Statement = {
 
 export async function renew(
   connections: Connections,
-  process: ProcessAddress,
+  { id, address, clientAddress = '' }: Omit<ProcessRow, 'ageMillis'>,
   shards: readonly OwnedShard[],
   leaseMillis: number,
 ): Promise<readonly number[]> {
-  const values = [...shardArrays(shards), leaseMillis, process.id, process.address];
+  const values = [...shardArrays(shards), leaseMillis, id, address, clientAddress];
   const renewed = shardSet(await connections.run(renewShards, values));
   return ascending(shards.map(({ shard }) => shard).filter((shard) => !renewed.has(shard)));
 }
@@ -203,14 +203,15 @@ export async function stillOwned(
 const readProcesses: Statement = {
   name: 'atoll_processes',
   text: `
-    select id, address, greatest(0, extract(epoch from clock_timestamp() - last_seen) * 1000)
+    select id, address, client_address, greatest(0, extract(epoch from clock_timestamp() - last_seen) * 1000)
     from atoll.process order by id`,
 };
 
 export async function processes(connections: Connections): Promise<readonly ProcessRow[]> {
-  return (await connections.run(readProcesses)).map(([id, address, ageMillis]) => ({
+  return (await connections.run(readProcesses)).map(([id, address, clientAddress, ageMillis]) => ({
     id: id as string,
     address: address as string,
+    clientAddress: (clientAddress as string | null) ?? undefined,
     ageMillis: Number(ageMillis),
   }));
 }

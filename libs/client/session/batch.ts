@@ -1,4 +1,4 @@
-import { batchChangesMax } from '@atoll/api/limits.js';
+import { batchChangesMax, sessionLengthMax } from '@atoll/api/limits.js';
 import type { BatchChange } from '@atoll/api/types.js';
 import { AtollError, RequestRefused } from '../errors.js';
 import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
@@ -39,7 +39,9 @@ export async function batch(
     };
   });
   for (const request of splitIntoRequests(entries)) {
-    await sendChanges(context, request, options);
+    const parts = splitByOwner(context, request);
+    await Promise.all(parts.map((part) => sendChanges(context, part, options)));
+    if (parts.length > 1) await context.shortenToken(request[0]?.change.type ?? '');
     // A change that may still be stored must not be overtaken by a later one of its entity.
     if (request.some(({ outcome }) => outcome?.ok === false && outcome.error.retryable)) break;
   }
@@ -61,6 +63,16 @@ function splitIntoRequests(entries: readonly Entry[]): readonly (readonly Entry[
     lastRequestOf.set(entity, index);
   }
   return requests;
+}
+
+/** The changes of a request do not depend on each other, so each process can get its own at the same time. */
+function splitByOwner(
+  { failover, tokens }: SessionContext,
+  request: readonly Entry[],
+): readonly (readonly Entry[])[] {
+  const parts = failover.current.groupByOwner?.(request, ({ change }) => change) ?? [request];
+  // Each part returns a token that covers the session, and one request must be able to carry them all.
+  return parts.length * (tokens.current?.length ?? 0) > sessionLengthMax / 2 ? [request] : parts;
 }
 
 /** Gives each entry its outcome. An attempt sends only the changes that have none yet. */

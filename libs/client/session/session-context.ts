@@ -3,7 +3,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { AtollError, RequestRefused } from '../errors.js';
 import type { Failover } from '../failover.js';
 import { newMutationId, RequestIds, type RepeatableRequest } from '../mutation-id.js';
-import type { AcksOptions, RegionClient } from '../region-client.js';
+import type { AcksOptions, CallOptions, RegionClient } from '../region-client.js';
 import { classifyFailure } from '../retry.js';
 import { SessionTokens } from './session-tokens.js';
 import type { SharedFeeds } from './shared-feeds.js';
@@ -38,6 +38,9 @@ type Attempt<T> = (region: RegionClient, call: AcksOptions) => Promise<T>;
 
 /** Time for a region to receive what the session has seen while some region is out of reach. */
 const catchUpMillis = 500;
+
+/** A region keeps its tokens below this length where it can. Services pass them on in headers. */
+const shortTokenLength = 2_048;
 
 /** What the calls of one session share. */
 export class SessionContext {
@@ -134,6 +137,18 @@ export class SessionContext {
     }
   }
 
+  /** Lets a region join the tokens of requests that ran at the same time, if they are long. A failure leaves them as they are. */
+  async shortenToken(type: string): Promise<void> {
+    const session = this.tokens.current;
+    if (session === undefined || session.length <= shortTokenLength) return;
+    try {
+      const signal = AbortSignal.timeout(catchUpMillis);
+      this.tokens.received(session, await joinTokens(this.failover.current, type, { session, signal }));
+    } catch (error) {
+      if (!(error instanceof AtollError)) throw error;
+    }
+  }
+
   /** After `session_lost_writes`, the session continues without them. */
   private forgetLostWrites(sent: string | undefined, error: unknown): void {
     if (error instanceof RequestRefused && error.code === 'session_lost_writes')
@@ -144,8 +159,8 @@ export class SessionContext {
   private combineTokens(type: string): Promise<unknown> {
     const combine = async (sent: string): Promise<void> => {
       try {
-        const { session } = await this.failover.call((region, signal) =>
-          region.readMany(type, ['-'], { session: sent, consistency: 'eventual', signal }),
+        const session = await this.failover.call((region, signal) =>
+          joinTokens(region, type, { session: sent, signal }),
         );
         this.tokens.received(sent, session);
       } catch (error) {
@@ -186,6 +201,11 @@ export class WriteAttempts {
     const detail = `it is unknown whether ${others} executed the request. ${advice} The last error came from ${region}: ${message}`;
     return new AtollError('unavailable', detail, { retryable: true, requestId, region, cause: error });
   }
+}
+
+/** Any read returns one token that covers those that were sent. */
+async function joinTokens(region: RegionClient, type: string, call: CallOptions): Promise<string | null> {
+  return (await region.readMany(type, ['-'], { ...call, consistency: 'eventual' })).session;
 }
 
 function isNotCaughtUp(error: unknown): boolean {

@@ -43,6 +43,8 @@ export const fromClients = '(clients)';
 export interface RegionLink extends LinkControls {
   /** Sets where the port for gRPC leads, or in the link of clients that for HTTP. */
   setTarget(target: Address): void;
+  /** Opens a further port with the same delay and cuts, and returns it. `listen` does not affect it. */
+  addPort(target: Address): Promise<number>;
   /** Opens or closes the ports. While they are closed, connections are refused. */
   listen(isListening: boolean): Promise<void>;
   close(): Promise<void>;
@@ -88,6 +90,7 @@ async function startLink(
     await Promise.all(proxies.map((proxy) => proxy.close()));
     throw error;
   }
+  const planned = [...proxies];
   const setCut = (next: LinkStatus['cut']): void => {
     cut = next;
     const of = (direction: Direction) => {
@@ -125,10 +128,15 @@ async function startLink(
       for (const proxy of proxies) proxy.reset();
     },
     status: async () => ({ from, to, cut, ...measure(paths, proxies) }),
-    async listen(isListening) {
-      await Promise.all(proxies.map((proxy) => proxy.listen(isListening)));
+    async addPort(target) {
+      const proxy = await startLinkProxy({ port: 0, target, paths, refuses });
+      proxies.push(proxy);
+      return proxy.port;
     },
-    setTarget: (target) => proxies.at(-1)?.setTarget(target),
+    async listen(isListening) {
+      await Promise.all(planned.map((proxy) => proxy.listen(isListening)));
+    },
+    setTarget: (target) => planned.at(-1)?.setTarget(target),
     async close() {
       await Promise.all(proxies.map((proxy) => proxy.close()));
     },

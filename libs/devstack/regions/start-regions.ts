@@ -26,7 +26,7 @@ export interface RegionsOptions {
   /** Gives each Postgres a standby. */
   readonly standbys?: Standbys;
   readonly processesPerRegion: number;
-  /** Puts a balancer before the processes of each region. Clients, operators and other regions then reach them only through it. */
+  /** Puts a balancer before the processes of each region. Operators and other regions then reach them only through it. */
   readonly hasBalancers?: boolean;
   /** Path of the compiled program of a region process. */
   readonly program: string;
@@ -221,7 +221,10 @@ function planServices(
     const inspector =
       region === inspect ? `127.0.0.1:${inspectorPort(stack.descriptor.portBase, index)}` : undefined;
     let stopped: RegionProcess | undefined;
+    let clientAddress: string | undefined;
     const launch = async (): Promise<RegionProcess> => {
+      // A cut of the clients must also cut those that call this process directly.
+      clientAddress ??= processesPerRegion > 1 ? await stack.addClientAddress(region, ports.http) : 'none';
       const startedAt = performance.now();
       const started = await startRegionProcess({
         stack,
@@ -235,7 +238,7 @@ function planServices(
         readyMillisMax: inspector === undefined ? readyMillisMax : undefined,
         inspector,
         logFile,
-        environment,
+        environment: { ATOLL_ADVERTISE_HTTP: clientAddress, ...environment },
       });
       onStep(`start region ${name}`, Math.round(performance.now() - startedAt));
       if (isTargetOfClients) await stack.serviceRuns(region, true);

@@ -54,8 +54,9 @@ export class Ownership {
     this.startedMillis = context.clock.monotonicMillis();
   }
 
-  private get process(): { readonly id: string; readonly address: string } {
-    return { id: this.context.processId, address: this.context.address };
+  private get process(): Omit<ProcessRow, 'ageMillis'> {
+    const { processId: id, address, clientAddress } = this.context;
+    return { id, address, clientAddress };
   }
 
   /** Takes over free shards before it resolves, if the database responds. */
@@ -190,7 +191,7 @@ export class Ownership {
     const { log, clock } = this.context;
     const { workQueue } = this.parts;
     const [owners, processes] = [await log.owners(), await this.liveProcesses()];
-    this.parts.owners.update(owners, clock.monotonicMillis());
+    this.parts.owners.update(owners, clock.monotonicMillis(), processes);
     this.noteAddresses(processes);
     const plan = planOwnership({
       self: this.process.id,

@@ -1,4 +1,5 @@
-import type { ShardOwner } from '../ports/event-log.js';
+import type { ProcessRow, ShardOwner } from '../ports/event-log.js';
+import type { ProcessRoute } from '../ports/service.js';
 import { Signal } from '../runtime/signal.js';
 
 /** The process that owns each shard of the region, as `Ownership` last read it from the database. */
@@ -12,6 +13,9 @@ export class ShardOwners {
   readonly outdated = new Signal();
   /** Addresses of the other live processes of the region. */
   siblings: readonly string[] = [];
+  /** See `RegionService.routes`. */
+  routes: readonly ProcessRoute[] = [];
+  private live: readonly ProcessRow[] = [];
   /** By shard without an owner: since when, in monotonic milliseconds. */
   private vacantSince: ReadonlyMap<number, number> = new Map();
   private readonly changes: (() => void)[] = [];
@@ -21,7 +25,10 @@ export class ShardOwners {
     return this.rows.get(shard);
   }
 
-  update(owners: readonly ShardOwner[], nowMillis: number): void {
+  /** @param live the live processes, if they were read too */
+  update(owners: readonly ShardOwner[], nowMillis: number, live = this.live): void {
+    this.live = live;
+    this.routes = live.length > 1 ? routesTo(live, owners) : [];
     const vacant = owners.filter(({ leaseRemainingMillis }) => leaseRemainingMillis <= 0);
     this.vacantSince = new Map(vacant.map(({ shard }) => [shard, this.vacantSince.get(shard) ?? nowMillis]));
     this.rows = new Map(owners.map((owner) => [owner.shard, owner]));
@@ -67,4 +74,13 @@ export class ShardOwners {
   makeChanges(): void {
     for (const change of this.changes.splice(0)) change();
   }
+}
+
+function routesTo(processes: readonly ProcessRow[], owners: readonly ShardOwner[]): readonly ProcessRoute[] {
+  return processes.flatMap(({ id, clientAddress: address }) => {
+    const owned = owners.filter(
+      ({ owner, leaseRemainingMillis }) => owner === id && leaseRemainingMillis > 0,
+    );
+    return address === undefined ? [] : [{ id, address, shards: owned.map(({ shard }) => shard) }];
+  });
 }

@@ -194,6 +194,8 @@ export interface ShardOwner {
 export interface ProcessRow {
   readonly id: string;
   readonly address: string;
+  /** See `RegionProcessConfig`. */
+  readonly clientAddress?: string | undefined;
   readonly ageMillis: number;
 }
 
@@ -307,7 +309,7 @@ export interface EventLog extends EntityIndexes {
   ): Promise<{ readonly kind: 'kept'; readonly fence: Fence } | { readonly kind: 'lost' }>;
   /** Extends leases and registers the process. Returns the shards that have another owner. */
   renew(
-    process: { readonly id: string; readonly address: string },
+    process: Omit<ProcessRow, 'ageMillis'>,
     shards: readonly { readonly shard: number; readonly ownerEpoch: number }[],
     leaseMillis: number,
   ): Promise<readonly number[]>;

@@ -35,6 +35,8 @@ export interface RegionProcessConfig {
   readonly processId: string;
   /** gRPC address for other processes of the region. */
   readonly address: string;
+  /** `host:port` at which clients can reach this very process over HTTP. Absent: only through a balancer. */
+  readonly clientAddress?: string | undefined;
   /** The types that the code declares. */
   readonly types: EntityTypes;
   /** All regions, including this one. */

@@ -502,6 +502,13 @@ export interface EscrowOperationResult {
   })[];
 }
 
+export interface ProcessRoute {
+  readonly id: string;
+  /** `host:port` of its HTTP server. */
+  readonly address: string;
+  readonly shards: readonly number[];
+}
+
 /**
  * One process of a region, as the HTTP and gRPC servers and the simulation use it. Expected failures are
  * thrown as `OperatingError`, with a code from the error catalogue.
@@ -607,6 +614,13 @@ export interface RegionService {
   /** By shard of this process: upper bound on the age of anything that it has not applied, in milliseconds; `null` if unknown. */
   stalenessOfShards(): ReadonlyMap<number, number | null>;
   owners(): Promise<readonly ShardOwner[]>;
+  /** This process, and the number of shards of its region. */
+  readonly identity: { readonly processId: string; readonly shards: number };
+  /**
+   * The processes that clients can call directly; none if the region has only one. It is the same array until the owners are read
+   * again, and a shard may have moved since.
+   */
+  routes(): readonly ProcessRoute[];
   /** Known leader and epoch of each strong shard that this process owns. */
   leaders(): ReadonlyMap<number, { readonly region: string; readonly epoch: Epoch }>;
   /**

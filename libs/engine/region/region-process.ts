@@ -42,6 +42,7 @@ import type {
   HistoryEntry,
   LocalStatus,
   MembershipChangeResult,
+  ProcessRoute,
   ReadOptions,
   ReadOutcome,
   RegionService,
@@ -371,6 +372,14 @@ export class RegionProcess implements RegionService {
 
   owners(): Promise<readonly ShardOwner[]> {
     return mapStorageErrors(() => this.ports.log.owners());
+  }
+
+  get identity(): RegionService['identity'] {
+    return { processId: this.components.context.processId, shards: this.ports.log.identity.shards };
+  }
+
+  routes(): readonly ProcessRoute[] {
+    return this.components.owners.routes;
   }
 
   leaders(): ReadonlyMap<number, Handover> {

@@ -38,6 +38,7 @@ const responseHeaders = {
   'Atoll-System': { description: 'The system of the region', schema: text },
   'Atoll-Region': { description: 'The region that sent the response', schema: text },
   'Atoll-Request-Id': { description: 'Id for support, also part of every problem', schema: text },
+  'Atoll-Routes': { description: 'Version of `GET /v1/routes`, if that lists processes', schema: text },
   'Atoll-Session': { description: 'Session token for the next request', schema: text },
   'Atoll-Staleness-Ms': {
     description: 'Upper bound on the staleness of the returned entities, if known',

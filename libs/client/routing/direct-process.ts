@@ -1,0 +1,155 @@
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { AtollError } from '../errors.js';
+import type { HttpConnection, ProcessTarget } from '../http-connection.js';
+import { showsRegionDown } from '../retry-decision.js';
+import { backoffMillis, classifyFailure } from '../retry.js';
+import { ProcessFailed } from './process-failed.js';
+
+/** No call waits for a probe, so it can be patient. */
+const probeMillisMax = 5_000;
+/** Longest pause between probes of an address that is out of reach. */
+const pauseMillisMax = 30_000;
+
+export interface DirectProcessOptions {
+  readonly id: string;
+  /** `host:port` */
+  readonly address: string;
+  /** Calls without any response for this time are followed by a probe. After the same time again, they fail. */
+  readonly connectMillis: number;
+  /** Opens connections with or without the access token. */
+  readonly connect: (target: ProcessTarget, token: 'with token' | 'without token') => HttpConnection;
+}
+
+/**
+ * One process of a region, at the address that the region has named.
+ *
+ * ```
+ *                     a probe without the token returns the id of the process
+ *   unverified ──────────────────────────────────────────────────────────────▶ verified
+ *              ◀──────────────────────────────────────────────────────────────
+ *                a call or a probe fails, or the connection of the probes ends
+ * ```
+ *
+ * Only a verified process gets calls, and with them the token. The connection of the probes stays open: its end shows that
+ * another program may have the address now.
+ */
+export class DirectProcess {
+  private readonly calls: HttpConnection;
+  private readonly probes: HttpConnection;
+  private state: 'unverified' | 'verified' | 'retired' = 'unverified';
+  private isProbing = false;
+  /** Since the last call that was served. */
+  private failures = 0;
+  private nextProbeMillis = -Infinity;
+  private pendingCalls = 0;
+  private hasResponded = false;
+  private watchdog: NodeJS.Timeout | undefined;
+
+  /** @throws TypeError if the address is not valid */
+  constructor(private readonly options: DirectProcessOptions) {
+    const { address, connectMillis, connect } = options;
+    const onDisconnect = (): void => this.distrust();
+    this.calls = connect({ address, connectMillis: 2 * connectMillis }, 'with token');
+    this.probes = connect({ address, connectMillis: probeMillisMax, onDisconnect }, 'without token');
+  }
+
+  /** Whether the process may get a call now. If not, it is probed in the background. */
+  isUsable(): boolean {
+    if (this.state === 'unverified') this.probe();
+    return this.state === 'verified';
+  }
+
+  /**
+   * @param signal with which the caller can end `send`
+   * @throws ProcessFailed if another process of the region might serve the call; else what `send` throws
+   */
+  async call<T>(send: (connection: HttpConnection) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    this.pendingCalls += 1;
+    this.watchdog ??= this.startWatchdog();
+    try {
+      const result = await send(this.calls);
+      this.noteServed();
+      return result;
+    } catch (thrown) {
+      const { error, mayHaveExecuted } = classifyFailure(thrown);
+      if (signal?.aborted === true) throw error;
+      if (!showsRegionDown(error) && error.code !== 'wrong_region') {
+        this.noteServed();
+        throw error;
+      }
+      this.distrust();
+      throw new ProcessFailed(error.message, mayHaveExecuted, { cause: error });
+    } finally {
+      this.pendingCalls -= 1;
+      if (this.state === 'retired' && this.pendingCalls === 0) this.close();
+    }
+  }
+
+  /** Checks that the address still leads to the process. That also keeps the connection of the probes open. */
+  probe(): void {
+    if (this.isProbing || performance.now() < this.nextProbeMillis) return;
+    this.isProbing = true;
+    void this.isAtAddress().then((isThere) => {
+      this.isProbing = false;
+      this.hasResponded ||= isThere;
+      if (this.state === 'retired') return;
+      this.state = isThere ? 'verified' : 'unverified';
+      if (!isThere) this.pauseProbes();
+    });
+  }
+
+  /** The region does not name the process any more. Calls in progress can finish. */
+  retire(): void {
+    this.state = 'retired';
+    if (this.pendingCalls === 0) this.close();
+  }
+
+  close(): void {
+    this.state = 'retired';
+    this.calls.close();
+    this.probes.close();
+  }
+
+  private async isAtAddress(): Promise<boolean> {
+    try {
+      const probe = { method: 'GET', path: '/livez', timeoutMillis: probeMillisMax } as const;
+      const { status, headers, text } = await this.probes.call(probe);
+      // A process that is about to stop closes each connection.
+      if (status !== 200 || headers.connection === 'close') return false;
+      return (parseJson(text) as { readonly process?: unknown } | null)?.process === this.options.id;
+    } catch (error) {
+      if (error instanceof AtollError || error instanceof SyntaxError) return false;
+      throw error;
+    }
+  }
+
+  private noteServed(): void {
+    this.hasResponded = true;
+    this.failures = 0;
+  }
+
+  private distrust(): void {
+    if (this.state !== 'verified') return;
+    this.state = 'unverified';
+    this.pauseProbes();
+  }
+
+  private pauseProbes(): void {
+    this.failures += 1;
+    this.nextProbeMillis = performance.now() + backoffMillis(this.failures, pauseMillisMax);
+  }
+
+  /** Ends the calls of a process that hangs, or whose packets are dropped. A slow one responds to other calls, or to a probe. */
+  private startWatchdog(): NodeJS.Timeout {
+    let silentTicks = 0;
+    return setInterval(() => {
+      silentTicks = this.hasResponded ? 0 : silentTicks + 1;
+      this.hasResponded = false;
+      if (this.pendingCalls === 0) {
+        clearInterval(this.watchdog);
+        this.watchdog = undefined;
+      } else if (silentTicks === 1) this.probe();
+      else if (silentTicks > 1) this.calls.close();
+    }, this.options.connectMillis).unref();
+  }
+}

@@ -1,0 +1,103 @@
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { afterEach, describe, expect, it } from 'vitest';
+import { connectAtoll, type AtollClient, type AtollOptions } from '../connect-atoll.js';
+
+const servers: Server[] = [];
+const clients: AtollClient[] = [];
+afterEach(() => {
+  for (const client of clients.splice(0)) client.close();
+  for (const server of servers.splice(0)) server.close().closeAllConnections();
+});
+
+/** A server that records its requests. Without `respond` it never responds. */
+async function serve(respond?: RequestListener) {
+  const requests: IncomingMessage[] = [];
+  const server = createServer((request, response) => {
+    requests.push(request);
+    respond?.(request, response);
+  });
+  servers.push(server);
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const sentTo = (path: string) => requests.filter(({ url }) => url === path);
+  return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, requests, sentTo };
+}
+
+/** Responds as the process with this id, in a region whose only shard is at `address`. */
+function asProcess(id: string, address = ''): RequestListener {
+  const routes = {
+    version: '1',
+    shards: 1,
+    partitionKeys: {},
+    processes: [{ id: 'owner', address, shards: [0] }],
+  };
+  return ({ url }, response) =>
+    response
+      .writeHead(200, { 'atoll-routes': routes.version })
+      .end(JSON.stringify(url === '/v1/routes' ? routes : { process: id, version: id }));
+}
+
+/** @returns a function that reads, and returns the id of the process that has responded */
+async function clientOf(ownerAddress: string, options: Partial<AtollOptions> = {}) {
+  const balancer = await serve(asProcess('balancer', ownerAddress));
+  const regions = { eu: `http://${balancer.address}` };
+  const client = connectAtoll({ regions, nearest: 'eu', token: 'secret', connectMillis: 60_000, ...options });
+  clients.push(client);
+  const carts = client.session().entities('cart' as never);
+  return { balancer, read: async () => (await carts.read('1')).version };
+}
+
+describe('a client that is given the address of a process', () => {
+  it('sends its token there only after the process has named itself', async () => {
+    const owner = await serve(asProcess('owner'));
+    const { read } = await clientOf(owner.address);
+    await expect.poll(read).toBe('owner');
+    const tokens = owner.requests.map(({ headers }) => headers.authorization);
+    expect([tokens[0], tokens.at(-1)]).toEqual([undefined, 'Bearer secret']);
+  });
+
+  it.each<[string, RequestListener]>([
+    ['another process', asProcess('other')],
+    ['another program', (_request, response) => response.end('<html>')],
+  ])('sends no token to %s at that address', async (_, respond) => {
+    const stranger = await serve(respond);
+    const { read } = await clientOf(stranger.address);
+    while (stranger.sentTo('/livez').length < 3) expect(await read()).toBe('balancer');
+    expect(stranger.requests.filter(({ headers }) => 'authorization' in headers)).toEqual([]);
+  });
+
+  it('sends no token to a program that gets the address after the process has ended', async () => {
+    let respond = asProcess('owner');
+    const owner = await serve((request, response) => respond(request, response));
+    const { read } = await clientOf(owner.address);
+    await expect.poll(read).toBe('owner');
+    const before = owner.requests.length;
+    respond = asProcess('other');
+    await Promise.all(owner.requests.map(({ socket }) => once(socket.end(), 'close')));
+    while (owner.requests.length < before + 2) expect(await read()).toBe('balancer');
+    expect(owner.requests.slice(before).map(({ url }) => url)).not.toContain('/v1/entities/cart/1');
+  });
+
+  it('does not wait for an address that never responds', async () => {
+    const silent = await serve();
+    const { read } = await clientOf(silent.address);
+    while (silent.requests.length === 0) await read();
+    expect(await read()).toBe('balancer');
+  });
+
+  it('repeats a call at the configured address when the process hangs', async () => {
+    let hangs = false;
+    const owner = await serve((request, response) => hangs || asProcess('owner')(request, response));
+    const { read } = await clientOf(owner.address, { connectMillis: 100, timeoutMillis: 10_000 });
+    await expect.poll(read).toBe('owner');
+    hangs = true;
+    expect(await read()).toBe('balancer');
+  });
+
+  it('asks for no routes with direct: false', async () => {
+    const { balancer, read } = await clientOf('127.0.0.1:1', { direct: false });
+    for (let reads = 0; reads < 20; reads += 1) await read();
+    expect(balancer.sentTo('/v1/routes')).toEqual([]);
+  });
+});
