@@ -57,7 +57,7 @@ export interface ProcessTarget {
   readonly address: string;
   /** Time for each new connection. */
   readonly connectMillis: number;
-  /** Called when a connection has ended, for any reason. */
+  /** Called at least once when a connection ends, for any reason. */
   readonly onDisconnect?: () => void;
 }
 
@@ -185,10 +185,8 @@ function watchSocket(socket: Socket, { connectMillis, onDisconnect }: ProcessTar
   const late = () => socket.destroy(new Error(`no connection within ${connectMillis} ms`));
   const timer = setTimeout(late, connectMillis);
   socket.once('connect', () => clearTimeout(timer));
-  socket.once('close', () => {
-    clearTimeout(timer);
-    onDisconnect?.();
-  });
+  socket.once('close', () => clearTimeout(timer));
+  if (onDisconnect) socket.once('end', onDisconnect).once('close', onDisconnect);
 }
 
 /**

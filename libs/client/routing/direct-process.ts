@@ -1,6 +1,6 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { AtollError } from '../errors.js';
-import type { HttpConnection, ProcessTarget } from '../http-connection.js';
+import type { HttpConnection, HttpResponse, ProcessTarget } from '../http-connection.js';
 import { showsRegionDown } from '../retry-decision.js';
 import { backoffMillis, classifyFailure } from '../retry.js';
 import { ProcessFailed } from './process-failed.js';
@@ -63,13 +63,17 @@ export class DirectProcess {
    * @param signal with which the caller can end `send`
    * @throws ProcessFailed if another process of the region might serve the call; else what `send` throws
    */
-  async call<T>(send: (connection: HttpConnection) => Promise<T>, signal?: AbortSignal): Promise<T> {
+  async call(
+    send: (connection: HttpConnection) => Promise<HttpResponse>,
+    signal?: AbortSignal,
+  ): Promise<HttpResponse> {
     this.pendingCalls += 1;
     this.watchdog ??= this.startWatchdog();
     try {
-      const result = await send(this.calls);
+      const response = await send(this.calls);
       this.noteServed();
-      return result;
+      if (isAboutToStop(response)) this.distrust();
+      return response;
     } catch (thrown) {
       const { error, mayHaveExecuted } = classifyFailure(thrown);
       if (signal?.aborted === true) throw error;
@@ -113,10 +117,9 @@ export class DirectProcess {
   private async isAtAddress(): Promise<boolean> {
     try {
       const probe = { method: 'GET', path: '/livez', timeoutMillis: probeMillisMax } as const;
-      const { status, headers, text } = await this.probes.call(probe);
-      // A process that is about to stop closes each connection.
-      if (status !== 200 || headers.connection === 'close') return false;
-      return (parseJson(text) as { readonly process?: unknown } | null)?.process === this.options.id;
+      const response = await this.probes.call(probe);
+      if (response.status !== 200 || isAboutToStop(response)) return false;
+      return (parseJson(response.text) as { readonly process?: unknown } | null)?.process === this.options.id;
     } catch (error) {
       if (error instanceof AtollError || error instanceof SyntaxError) return false;
       throw error;
@@ -152,4 +155,9 @@ export class DirectProcess {
       else if (silentTicks > 1) this.calls.close();
     }, this.options.connectMillis).unref();
   }
+}
+
+/** Each further call would need a new connection. */
+function isAboutToStop({ headers }: HttpResponse): boolean {
+  return headers.connection === 'close';
 }

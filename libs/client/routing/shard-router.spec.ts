@@ -95,6 +95,18 @@ describe('a client that is given the address of a process', () => {
     expect(await read()).toBe('balancer');
   });
 
+  it('leaves a process that is about to stop', async () => {
+    let isStopping = false;
+    const owner = await serve((request, response) =>
+      asProcess('owner')(request, isStopping ? response.setHeader('connection', 'close') : response),
+    );
+    const { read } = await clientOf(owner.address);
+    await expect.poll(read).toBe('owner');
+    isStopping = true;
+    await read();
+    expect(await read()).toBe('balancer');
+  });
+
   it('asks for no routes with direct: false', async () => {
     const { balancer, read } = await clientOf('127.0.0.1:1', { direct: false });
     for (let reads = 0; reads < 20; reads += 1) await read();
