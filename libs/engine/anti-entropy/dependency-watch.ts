@@ -40,8 +40,7 @@ export class DependencyWatch {
       if (cause?.kind === 'dependency') {
         this.dependentShards.add(state.shard);
         this.parts.antiEntropy.reportDependency(cause.shard, cause.dot, regionOf(row.dot.actor));
-      } else if (cause?.kind === 'predecessor' && isFinal(state, cause.dot))
-        this.parts.workQueue.replay(state.shard, row.entity);
+      } else if (mayBeOrphaned(state, row)) this.parts.workQueue.replay(state.shard, row.entity);
     }
     if (this.dependentShards.size === 0) return;
     // The dependencies may have been applied before this shard was added to `dependentShards`.
@@ -115,6 +114,13 @@ export class DependencyWatch {
     }
     return shards;
   }
+}
+
+/** Whether the event may have seen one that was lost. The replay decides. */
+function mayBeOrphaned(state: ShardState, row: UnappliedRow): boolean {
+  if (row.reason === 'duplicate_in_context') return state.actors.lastSeqs.has(row.dot.actor);
+  const cause = causeOf(row);
+  return cause?.kind === 'predecessor' && isFinal(state, cause.dot);
 }
 
 /** Whether the event belongs to a stream that has ended, and nothing more arrives for it: it is lost, or the whole stream is stored. */

@@ -73,24 +73,25 @@ export class EventApplier {
     if (quarantined.some(({ dot }) => !this.context.arePoliciesCompared(dot.actor))) return;
     // Rows with the reason 'quarantined' are held by the others.
     const causes = quarantined.filter(({ reason }) => reason !== 'quarantined');
-    if (
-      causes.some(
-        ({ dot }) => this.groupReadiness(this.parts.storedEvent(dot), () => false).kind === 'quarantined',
-      )
-    )
-      return;
+    if (causes.some(({ dot }) => this.staysQuarantined(this.parts.storedEvent(dot)))) return;
     this.applyWhileReady(key, (row) => {
       if (isWaitingFor(row, 'undecided')) return undefined;
       const event = this.parts.storedEvent(row.dot);
       const result = this.groupReadiness(event, () => false);
       if (result.kind === 'ready') return this.applyUnapplied(event);
-      if (result.kind === 'pending' && this.isOrphaned(event)) return this.discardUnapplied(event);
+      if (this.isOrphaned(event, result)) return this.discardUnapplied(event);
       if (result.kind === 'pending' && (event.group || this.unapplied.isChanged(row, result.cause)))
         this.keepPending(event, result.cause);
       else if (result.kind === 'quarantined' && row.state === 'pending')
         this.addQuarantined(event, result.reason);
       return undefined;
     });
+  }
+
+  /** @throws Missing */
+  private staysQuarantined(event: Event): boolean {
+    const result = this.groupReadiness(event, () => false);
+    return result.kind === 'quarantined' && !this.isOrphaned(event, result);
   }
 
   /**
@@ -214,12 +215,15 @@ export class EventApplier {
    *
    * @throws Missing
    */
-  private isOrphaned(event: Event): boolean {
+  private isOrphaned(event: Event, readiness: Readiness): boolean {
     const { lastSeqs } = this.context;
     const { committedSeq, entities } = this.parts;
     // A commit cannot add and remove the same mutation record. `DependencyWatch` replays the event after this one.
     const isCommitted = event.dot.seq <= committedSeq(event.dot.actor);
     if (lastSeqs.size === 0 || event.epoch !== undefined || !isCommitted) return false;
+    // No region executes a command whose copy it has applied. So this context names events of a branch that was given up.
+    if (readiness.kind === 'quarantined')
+      return readiness.reason === 'duplicate_in_context' && lastSeqs.has(event.dot.actor);
     return this.groupOf(event).some(({ entity, context }) => {
       const dot = firstMissing({ wanted: context, have: entities.of(entity).seen });
       const last = dot && lastSeqs.get(dot.actor);

@@ -161,6 +161,27 @@ it.each(['ap', 'us'])(
   },
 );
 
+it('discards an event of the lost branch whose context names the number of its own retry in the other one', async () => {
+  const world = await started();
+  const mutationId = world.newMutationId('us');
+  await fork(world, {
+    lost: async () => {
+      await likeEach(world, 'eu', 'aa');
+      await world.clock.advance(500);
+      await like(world, 'us', 'a', { mutationId });
+    },
+    second: async () => {
+      await like(world, 'eu', 'a', { mutationId });
+      await like(world, 'eu');
+    },
+  });
+  await followRunbook(world, 'us');
+  await expectEqualRegions(world);
+  expect(await likesIn(world, 'us')).toBe(3);
+  await rebuild(world, 'eu');
+  await expectEqualRegions(world);
+});
+
 it('reports branches of the same length after their region was removed, also after a restart', async () => {
   const world = await started();
   await fork(world, { lost: () => likeEach(world, 'eu', 'aa'), second: () => likeEach(world, 'eu', 'bb') });
