@@ -16,6 +16,7 @@ import type { EntityRow, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import {
   type BatchRead,
   type BatchRows,
+  ServerUnchecked,
   undecidedReason,
   type ArrivalPage,
   type ArrivedEvent,
@@ -191,6 +192,7 @@ export class MemoryEventLog implements EventLog {
   }
 
   async prepare(wanted: BatchRead): Promise<BatchRows> {
+    this.requireCheckedServer();
     const entities = new Map<string, StateRow>();
     for (const ref of wanted.entities) {
       const row = this.database.entities.get(entityKey(ref));
@@ -211,6 +213,7 @@ export class MemoryEventLog implements EventLog {
     entities: readonly EntityRef[],
     bytesMaxEach: number,
   ): Promise<readonly (string | null | undefined)[]> {
+    this.requireCheckedServer();
     return entities.map((ref) => {
       const state = this.database.entities.get(entityKey(ref))?.state;
       return state !== undefined && encoder.encode(state).length > bytesMaxEach ? null : state;
@@ -223,6 +226,7 @@ export class MemoryEventLog implements EventLog {
     above: VersionVector,
     limitPerActor = Infinity,
   ): Promise<readonly StoredEvent[]> {
+    this.requireCheckedServer();
     const { discarded, unapplied } = this.database.shard(shard);
     const counts = (key: string): boolean =>
       !discarded.has(key) && unapplied.get(key)?.reason !== undecidedReason;
@@ -249,6 +253,7 @@ export class MemoryEventLog implements EventLog {
     shard: number,
     { limit, before = Infinity, bytesMax = Infinity }: ArrivalPage,
   ): Promise<readonly ArrivedEvent[]> {
+    this.requireCheckedServer();
     const page = this.historyOf(entity, shard)
       .map((record, index) => ({ ...read(record), arrival: index + 1 }))
       .filter(({ arrival }) => arrival < before)
@@ -267,7 +272,8 @@ export class MemoryEventLog implements EventLog {
     return this.range(range);
   }
 
-  async cursors(): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>> {
+  async cursors(isOnlyChecked = false): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>> {
+    if (isOnlyChecked) this.requireCheckedServer();
     return new Map(this.database.shards.map((table, shard) => [shard, regionCursorsOf(table)]));
   }
 
@@ -304,6 +310,7 @@ export class MemoryEventLog implements EventLog {
     limit: number,
     bytesMax = Infinity,
   ): Promise<readonly ListedRow[]> {
+    this.requireCheckedServer();
     const page = this.entitiesOf(type)
       .filter((row) => after === undefined || compareBytes(row.entity.id, after) > 0)
       .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
@@ -339,6 +346,7 @@ export class MemoryEventLog implements EventLog {
   }
 
   async queryIndex(query: IndexQuery): ReturnType<EventLog['queryIndex']> {
+    this.requireCheckedServer();
     const { index, after, order, limit, bytesMax = Infinity, countMax } = query;
     const progress = this.database.indexes.get(indexIdentity(index))?.progress ?? notStored;
     if (!progress.isReady) return { kind: 'not-ready', progress };
@@ -364,6 +372,7 @@ export class MemoryEventLog implements EventLog {
     limit: number,
     bytesMax = Infinity,
   ): Promise<readonly StateRow[]> {
+    this.requireCheckedServer();
     const page = [...this.database.entities.values()]
       .filter(({ entity }) => entity.type === type && compareBytes(entity.id, after ?? '') > 0)
       .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
@@ -515,6 +524,10 @@ export class MemoryEventLog implements EventLog {
         ({ state, entity }) => state === 'quarantined' && entityKey(entity) === entityKey(row.entity),
       ),
     }));
+  }
+
+  private requireCheckedServer(): void {
+    if (!this.database.isServerChecked) throw new ServerUnchecked();
   }
 
   private historyOf(entity: EntityRef, shard: number): readonly EventRecord[] {

@@ -68,23 +68,9 @@ const rareSituations = [
   'events_quarantined_total',
 ];
 
-/** Seeds that fail for a fault of the engine that is not repaired yet. `npm run sim -- --seed N` shows each. */
-const openFaults = new Map([
-  [
-    149,
-    'A process runs on while its database is restored. Until its next renewal, a query reports too little staleness.',
-  ],
-  [
-    277,
-    'After a fork, the context of an event names a copy of its own command. It stays quarantined, and a join never ends.',
-  ],
-]);
-
 /** Fails if a run has violated an invariant, or a required situation never occurred. */
 export async function expectSeedsToHold(first: number, count: number): Promise<void> {
-  const { failures, runsWith } = await runSeeds(
-    seedsFrom(first, count).filter((seed) => !openFaults.has(seed)),
-  );
+  const { failures, runsWith } = await runSeeds(seedsFrom(first, count));
   expect(failures).toEqual([]);
   const required = [...commonSituations, ...(count >= seedsForAll ? rareSituations : [])];
   expect(required.filter((name) => !runsWith.has(name))).toEqual([]);

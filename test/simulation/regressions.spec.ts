@@ -9,7 +9,10 @@ it.each([
     110,
     'a batch needs the conflicts of postponed events, although their preparation found that they have none',
   ],
+  [149, 'a process runs on while its database is restored, and answers a query before its next renewal'],
+  [277, 'after a fork, the context of an event names a retry of its own command'],
   [319, 'an atomic group waits for an event of an ended stream, which waits for another shard'],
+  [570, 'a process runs on while its database is restored, and sends a heartbeat with the earlier cursors'],
 ])('seed %i: %s', async (seed) => {
   expect((await simulate(seed)).failure).toBeUndefined();
 });

@@ -1,6 +1,6 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import { InvariantViolation } from '@atoll/core/encoding/assert.js';
-import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
+import { LogUnavailable, ServerUnchecked } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 
 /** Logs an error that the client sees only as `internal`. */
@@ -12,6 +12,7 @@ export type ReportError = (error: unknown) => void;
  */
 export function toAtollError(thrown: unknown, report: ReportError): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
+  if (thrown instanceof ServerUnchecked) return new OperatingError('unavailable', `${thrown.message}.`);
   if (thrown instanceof LogUnavailable)
     return new OperatingError('unavailable', 'The database of this region is unreachable.');
   if (thrown instanceof PeerUnavailable)

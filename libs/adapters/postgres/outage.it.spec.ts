@@ -15,7 +15,12 @@ import {
   vi,
   type TestContext,
 } from 'vitest';
-import { CommitTimedOut, CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
+import {
+  CommitTimedOut,
+  CommitUnknown,
+  LogUnavailable,
+  ServerUnchecked,
+} from '@atoll/engine/ports/event-log.js';
 import {
   cart,
   entityRow,
@@ -343,7 +348,11 @@ describe('a statement over the time limit', () => {
 });
 
 describe('a restart of Postgres after a crash', () => {
-  test('keeps all commits, and the event log reconnects', async () => {
+  async function confirm({ database }: PostgresEventLog): Promise<void> {
+    await database.confirm((await database.read()).serverStart, true, 0);
+  }
+
+  test('keeps all commits, which the event log reads when the server is checked', async () => {
     const log = await open({ acquireMillisMax: 60_000 });
     const impatient = await open({ acquireMillisMax: 100 });
     const writer = await Writer.of(log);
@@ -353,9 +362,14 @@ describe('a restart of Postgres after a crash', () => {
     await expect(impatient.cursors()).rejects.toBeInstanceOf(LogUnavailable);
     const health = expect(log.owners(), 'a health request does not wait').rejects.toThrow(LogUnavailable);
 
-    const waiting = log.prepare({ entities: rows.map(({ entity }) => entity), mutations: [] });
+    const wanted = { entities: rows.map(({ entity }) => entity), mutations: [] };
+    const waiting = expect(log.prepare(wanted)).rejects.toBeInstanceOf(ServerUnchecked);
     await stack.start('eu', 'postgres');
-    expect((await waiting).entities).toHaveLength(25);
+    await waiting;
+    await expect(log.states([cart('0')], Infinity)).rejects.toBeInstanceOf(ServerUnchecked);
+    await expect(log.cursors(true)).rejects.toBeInstanceOf(ServerUnchecked);
+    await confirm(log);
+    expect((await log.prepare(wanted)).entities).toHaveLength(25);
     await health;
     for (const row of rows.slice(25)) await writer.write({ entities: [row] });
     expect(await log.listEntities('cart', undefined, 100)).toHaveLength(50);
@@ -372,6 +386,8 @@ describe('a restart of Postgres after a crash', () => {
     // Over a new connection, which waits until the pooler has noticed the restart.
     await log.database.read();
     await writer.write({ entities: [entityRow(cart('later'))] });
+    await expect(log.listEntities('cart', undefined, 100)).rejects.toBeInstanceOf(ServerUnchecked);
+    await confirm(log);
     expect(await log.listEntities('cart', undefined, 100)).toHaveLength(26);
   });
 
@@ -404,6 +420,7 @@ describe('a restart of Postgres after a crash', () => {
     const { batch, lastSeq } = outcome.fence;
     expect([acknowledged, acknowledged + (error === undefined ? 0 : 1)]).toContain(batch);
     expect(lastSeq).toBe(batch);
+    await confirm(log);
     expect(await log.listEntities('cart', undefined, 1_000_000)).toHaveLength(batch);
   });
 });

@@ -40,6 +40,7 @@ import {
   type DatabaseProblem,
 } from './requirements/check-database.js';
 import { seeRights } from './requirements/connection-failures.js';
+import { ServerCheck } from './requirements/server-check.js';
 import { readServerIdentity } from './requirements/server-identity.js';
 import * as shardReads from './shard-reads.js';
 import { saveStaleness } from './views/freshness.js';
@@ -117,9 +118,11 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
     });
     if (isPooled) await checkPooler(settings, needs);
     const expected = { actor: identity.actor, server, standby: settings.standby };
+    const serverCheck = new ServerCheck(pools.brief);
     const check = async (client: ClientBase): Promise<void> => {
       try {
         await requireSameDatabase(client, expected);
+        await serverCheck.noteConnection(client);
       } catch (error) {
         if (error instanceof DatabaseRefused) settings.onOtherDatabase();
         throw error;
@@ -135,6 +138,7 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
     });
     return new PostgresEventLog(identity, pools, {
       actors,
+      serverCheck,
       database,
       findProblems: () => findProblems(settings, needs),
     });
@@ -189,6 +193,7 @@ export class PostgresEventLog implements EventLog {
   private readonly pools: Pools;
   readonly database: RegionDatabase;
   private readonly actors: Actors;
+  private readonly serverCheck: ServerCheck;
   /** Repeats the checks of the start: settings, rights and passwords can change while a process runs. @throws LogUnavailable */
   readonly findProblems: () => Promise<readonly DeploymentProblem[]>;
 
@@ -197,13 +202,18 @@ export class PostgresEventLog implements EventLog {
     pools: Pools,
     {
       actors,
+      serverCheck,
       database,
       findProblems,
-    }: { readonly actors: Actors } & Pick<PostgresEventLog, 'database' | 'findProblems'>,
+    }: { readonly actors: Actors; readonly serverCheck: ServerCheck } & Pick<
+      PostgresEventLog,
+      'database' | 'findProblems'
+    >,
   ) {
     this.identity = identity;
     this.pools = pools;
     this.actors = actors;
+    this.serverCheck = serverCheck;
     this.database = database;
     this.findProblems = findProblems;
   }
@@ -284,8 +294,10 @@ export class PostgresEventLog implements EventLog {
     mapErrors(shardReads.loadShard(this.pools.reads, shard, this.identity.actor));
   readonly saveActors: EventLog['saveActors'] = (...args) =>
     mapErrors(ownership.saveActors(this.pools.brief, ...args));
-  readonly cursors: EventLog['cursors'] = () =>
-    mapErrors(shardReads.cursors(this.pools.reads, this.identity.shards));
+  readonly cursors: EventLog['cursors'] = (isOnlyChecked = false) => {
+    const read = shardReads.cursors(this.pools.reads, this.identity.shards);
+    return mapErrors(isOnlyChecked ? this.serverCheck.trusted(read) : read);
+  };
   readonly unapplied: EventLog['unapplied'] = (query) =>
     mapErrors(shardReads.unapplied(this.pools.reads, query));
   readonly unappliedOfType: EventLog['unappliedOfType'] = (...args) =>
@@ -296,13 +308,13 @@ export class PostgresEventLog implements EventLog {
   // Entities
 
   readonly prepare: EventLog['prepare'] = (wanted) =>
-    mapErrors(entityReads.prepare(this.pools.brief, wanted));
+    mapErrors(this.serverCheck.trusted(entityReads.prepare(this.pools.brief, wanted)));
   readonly states: EventLog['states'] = (...args) =>
-    mapErrors(entityReads.states(this.pools.brief, ...args), readError);
+    mapErrors(this.serverCheck.trusted(entityReads.states(this.pools.brief, ...args)), readError);
   readonly listEntities: EventLog['listEntities'] = (...args) =>
-    mapErrors(entityReads.listEntities(this.pools.reads, ...args));
+    mapErrors(this.serverCheck.trusted(entityReads.listEntities(this.pools.reads, ...args)));
   readonly listStates: EventLog['listStates'] = (...args) =>
-    mapErrors(entityReads.listStates(this.pools.reads, ...args));
+    mapErrors(this.serverCheck.trusted(entityReads.listStates(this.pools.reads, ...args)));
 
   // Indexes
 
@@ -312,18 +324,19 @@ export class PostgresEventLog implements EventLog {
     mapErrors(indexUpkeep.buildIndex(this.pools.reads, index));
   readonly removeUnusedIndexes: EventLog['removeUnusedIndexes'] = (unusedMillis) =>
     mapErrors(indexUpkeep.removeUnusedIndexes(this.pools.reads, unusedMillis));
-  readonly queryIndex: EventLog['queryIndex'] = (query) => mapErrors(queryIndex(this.pools.reads, query));
+  readonly queryIndex: EventLog['queryIndex'] = (query) =>
+    mapErrors(this.serverCheck.trusted(queryIndex(this.pools.reads, query)));
 
   // Events
 
   readonly entityEvents: EventLog['entityEvents'] = (...args) =>
-    mapErrors(eventReads.entityEvents(this.pools.reads, ...args));
+    mapErrors(this.serverCheck.trusted(eventReads.entityEvents(this.pools.reads, ...args)));
   readonly checkpoint: EventLog['checkpoint'] = (entity) =>
     mapErrors(checkpoints.checkpoint(this.pools.reads, entity));
   readonly saveCheckpoint: EventLog['saveCheckpoint'] = (row) =>
     mapErrors(checkpoints.saveCheckpoint(this.pools.reads, row));
   readonly entityHistory: EventLog['entityHistory'] = (...args) =>
-    mapErrors(eventReads.entityHistory(this.pools.reads, ...args));
+    mapErrors(this.serverCheck.trusted(eventReads.entityHistory(this.pools.reads, ...args)));
   readonly range: EventLog['range'] = (range) => mapErrors(eventReads.range(this.pools.reads, range));
   readonly rangeBytes: EventLog['rangeBytes'] = (range) =>
     mapErrors(eventReads.rangeBytes(this.pools.reads, range));

@@ -22,7 +22,7 @@
  * Kafka, and the other regions. A higher count than the database has stops the region. It continues only on evidence (`evidenceOf`).
  * Time is no evidence: without any, the region waits.
  *
- * A process that owns all of its shards serves during the check, because each commit compares a shard with its memory.
+ * A process that owns all of its shards serves from its memory during the check, because each commit compares a shard with it.
  */
 
 import { OperatingError } from '../errors.js';

@@ -150,7 +150,7 @@ export class RegionCursors {
     const { clock, log } = this.context;
     const beganMillis = clock.monotonicMillis();
     try {
-      const shards = await log.cursors();
+      const shards = await log.cursors(true);
       this.parts.known.lastRead = shards;
       const reading = { beganMillis, shards };
       this.parts.staleness.readFromDatabase(reading);

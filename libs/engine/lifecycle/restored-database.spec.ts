@@ -154,3 +154,13 @@ it('a process that kept running does not take the count of a restored database f
   await world.clock.advance(30_000);
   expect(stateOf(world, 'eu')).toBe('checking');
 });
+
+it('a process that kept running reads nothing from a database that is not checked', async () => {
+  const world = await started();
+  const database = world.databases.get('eu')!.restartServer();
+  await expect(likesIn(world, 'eu', 'not-in-memory')).rejects.toThrow(
+    'checking that its database lacks no commits',
+  );
+  await world.clock.until(() => database.isServerChecked, 'the database is checked');
+  expect(await likesIn(world, 'eu', 'not-in-memory')).toBeUndefined();
+});

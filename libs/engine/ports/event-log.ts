@@ -220,6 +220,15 @@ export class CommitTimedOut extends LogUnavailable {
   override readonly name = 'CommitTimedOut';
 }
 
+/** The server has started, and its database may lack commits (PROTOCOL §9). No entity is read from it until that is checked. */
+export class ServerUnchecked extends LogUnavailable {
+  override readonly name = 'ServerUnchecked';
+
+  constructor() {
+    super('Postgres has started, and the region is checking that its database lacks no commits');
+  }
+}
+
 /** Position of a conflict in a listing. */
 export type ConflictPosition = Pick<ConflictRow, 'detectedMillis' | 'id'>;
 
@@ -282,7 +291,8 @@ export interface ArrivalPage {
  * The region's database: event log, entity states and shard ownership. One instance per process; safe for
  * concurrent use.
  *
- * Unless stated otherwise, methods throw `LogUnavailable`.
+ * Unless stated otherwise, methods throw `LogUnavailable`. Those that read states or events of entities throw `ServerUnchecked`
+ * between a start of the server and `RegionDatabase.confirm`.
  */
 export interface EventLog extends EntityIndexes {
   readonly identity: RegionIdentity;
@@ -404,8 +414,12 @@ export interface EventLog extends EntityIndexes {
    */
   learnTypes(descriptions: readonly TypeDescription[]): Promise<readonly TypeDescription[]>;
 
-  /** Committed cursors of all shards. */
-  cursors(): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>>;
+  /**
+   * Committed cursors of all shards.
+   *
+   * @param isOnlyChecked throws `ServerUnchecked` too. For a caller that promises that the region has no later events
+   */
+  cursors(isOnlyChecked?: boolean): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>>;
   unapplied(query: {
     readonly shard?: number;
     readonly entity?: EntityRef;

@@ -1,5 +1,5 @@
 import { OperatingError } from '@atoll/core/errors.js';
-import { CommitUnknown, LogUnavailable } from '../ports/event-log.js';
+import { CommitUnknown, LogUnavailable, ServerUnchecked } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 
 /** True if the database does not respond or the outcome of a commit is unknown. Retry later. */
@@ -15,7 +15,9 @@ export function isTransient(error: unknown): error is Error {
 /** The error for a client: a storage error gets a code. */
 export function toClientError(error: unknown): unknown {
   if (!isStorageError(error)) return error;
-  return new OperatingError('unavailable', 'the database of this region does not respond', { cause: error });
+  const detail =
+    error instanceof ServerUnchecked ? error.message : 'the database of this region does not respond';
+  return new OperatingError('unavailable', detail, { cause: error });
 }
 
 /** Runs `work` for a client request, whose error must have a code. @throws OperatingError unavailable */

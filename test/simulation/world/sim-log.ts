@@ -112,7 +112,7 @@ export class SimLog implements EventLog {
     this.call(() => this.inner.entityHistory(...args));
   readonly range: EventLog['range'] = (range) => this.call(() => this.inner.range(range));
   readonly rangeBytes: EventLog['rangeBytes'] = (range) => this.call(() => this.inner.rangeBytes(range));
-  readonly cursors: EventLog['cursors'] = () => this.call(() => this.inner.cursors());
+  readonly cursors: EventLog['cursors'] = (...args) => this.call(() => this.inner.cursors(...args));
   readonly unapplied: EventLog['unapplied'] = (...args) => this.call(() => this.inner.unapplied(...args));
   readonly unappliedOfType: EventLog['unappliedOfType'] = (...args) =>
     this.call(() => this.inner.unappliedOfType(...args));
