@@ -12,7 +12,7 @@ import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { IndexProgress, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
-import type { EntityRow, ListedRow } from '@atoll/engine/ports/entity-row.js';
+import type { EntityRow, FoundState, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import {
   type BatchRead,
   type BatchRows,
@@ -50,7 +50,6 @@ import {
 import { comparePositions, scanIndex } from './scan-index.js';
 
 const utf8 = new TextDecoder();
-const encoder = new TextEncoder();
 
 interface ProcessAddress {
   readonly id: string;
@@ -209,15 +208,20 @@ export class MemoryEventLog implements EventLog {
     return { entities: [...entities.values()], mutations };
   }
 
-  async states(
-    entities: readonly EntityRef[],
-    bytesMaxEach: number,
-  ): Promise<readonly (string | null | undefined)[]> {
+  async states(entities: readonly EntityRef[], bytesMax: number): Promise<readonly FoundState[]> {
     this.requireCheckedServer();
-    return entities.map((ref) => {
-      const state = this.database.entities.get(entityKey(ref))?.state;
-      return state !== undefined && encoder.encode(state).length > bytesMaxEach ? null : state;
-    });
+    const unapplied = new Set<string>();
+    for (const table of this.database.shards)
+      for (const { entity } of table.unapplied.values()) unapplied.add(entityKey(entity));
+    const found: FoundState[] = [];
+    let bytes = 0;
+    for (const key of entities.map(entityKey)) {
+      const state = this.database.entities.get(key)?.state;
+      found.push({ state, hasUnapplied: unapplied.has(key) });
+      bytes += Buffer.byteLength(state ?? '');
+      if (bytes >= bytesMax) break;
+    }
+    return found;
   }
 
   async entityEvents(

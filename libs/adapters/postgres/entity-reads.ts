@@ -1,5 +1,5 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
-import type { ListedRow } from '@atoll/engine/ports/entity-row.js';
+import type { FoundState, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import type { BatchRead, BatchRows, MutationRow, StateRow } from '@atoll/engine/ports/event-log.js';
 import { readDot } from './actors.js';
 import type { Connections } from './connections.js';
@@ -75,30 +75,35 @@ function readMutation(row: Row): MutationRow {
 const readStates: Statement = {
   name: 'atoll_states',
   text: `
-    select wanted.at, case when octet_length(entity.state) <= $3::int4 then entity.state end
-    from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
-    join atoll.entity on entity.type = wanted.type and entity.id = wanted.id`,
-  binaryColumns: [false, true],
+    select state, unapplied
+    from (
+      select wanted.at, entity.state,
+             (select 1 from atoll.unapplied_event where entity_type = wanted.type and entity_id = wanted.id limit 1) as unapplied,
+             sum(octet_length(entity.state)) over (order by wanted.at rows between unbounded preceding and 1 preceding) as before
+      from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
+      left join atoll.entity on entity.type = wanted.type and entity.id = wanted.id
+    ) as found
+    where coalesce(before, 0) < $3::int4
+    order by at`,
+  binaryColumns: [true, false],
 };
 
-/**
- * States in the order of `entities`: `undefined` for an unknown entity, `null` for a state of more than `bytesMaxEach`
- * bytes.
- */
+/** @see EventLog.states */
 export async function states(
   connections: Connections,
   entities: readonly EntityRef[],
-  bytesMaxEach: number,
-): Promise<readonly (string | null | undefined)[]> {
-  const found = new Array<string | null | undefined>(entities.length).fill(undefined);
+  bytesMax: number,
+): Promise<readonly FoundState[]> {
   const [types, ids] = [entities.map(({ type }) => type), entities.map(({ id }) => id)];
   const rows = await connections.runBinary(readStates, [
     (to) => writeTextArray(to, types),
     (to) => writeTextArray(to, ids),
-    (to) => to.int32(Math.min(bytesMaxEach, int4Max)),
+    (to) => to.int32(Math.min(bytesMax, int4Max)),
   ]);
-  for (const [at, state] of rows) found[Number(at) - 1] = state as string | null;
-  return found;
+  return rows.map(([state, unapplied]) => ({
+    state: (state as string | null) ?? undefined,
+    hasUnapplied: unapplied !== null,
+  }));
 }
 
 const readStatePage: Statement = {

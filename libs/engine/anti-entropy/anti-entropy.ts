@@ -255,6 +255,7 @@ export class AntiEntropy {
     for (const report of heartbeat.shards) {
       const state = this.parts.workQueue.stateOf(report.shard);
       if (state) this.processShard(state, heartbeat, report);
+      else this.parts.peerTracker.reportOfOther(heartbeat.region, report);
     }
   }
 

@@ -10,6 +10,14 @@ export interface EntityRow {
   readonly value: string | null;
 }
 
+/** What the database has of an entity at one moment. */
+export interface FoundState {
+  /** As in `EntityRow`; `undefined` if no event of the entity is applied. */
+  readonly state: string | undefined;
+  /** True if events of the entity are stored and not applied. */
+  readonly hasUnapplied: boolean;
+}
+
 /** One entity in a listing. */
 export interface ListedRow extends EntityRow {
   /** True if an event of the entity is quarantined. */

@@ -7,7 +7,7 @@ import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.j
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { EntityIndexes } from './entity-indexes.js';
-import type { EntityRow, ListedRow } from './entity-row.js';
+import type { EntityRow, FoundState, ListedRow } from './entity-row.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
@@ -371,15 +371,12 @@ export interface EventLog extends EntityIndexes {
   prepare(wanted: BatchRead): Promise<BatchRows>;
 
   /**
-   * Entity states as canonical JSON, in the order of `entities`, in one round trip. `undefined` for an entity
-   * that was never written, `null` for one with more than `bytesMaxEach` bytes.
+   * The first of the entities, in their order, from one snapshot. The list ends with the state that reaches `bytesMax` together with
+   * those before it.
    *
    * @throws ReadRefused, LogUnavailable
    */
-  states(
-    entities: readonly EntityRef[],
-    bytesMaxEach: number,
-  ): Promise<readonly (string | null | undefined)[]>;
+  states(entities: readonly EntityRef[], bytesMax: number): Promise<readonly FoundState[]>;
 
   /**
    * The events of an entity that are applied or wait to be applied, and are not in `above`, ordered by actor and sequence number.

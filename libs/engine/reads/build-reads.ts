@@ -19,7 +19,7 @@ export function buildReads(
   {
     owned: { owners, workQueue },
     memory: { cache, entities },
-    replication: { stable },
+    replication: { stable, stabilityTest },
     antiEntropy: { antiEntropy, cursors, staleness },
     consensus: { strongReadRpc },
   }: {
@@ -61,6 +61,6 @@ export function buildReads(
     fresh,
     reader,
     pastReads: new PastReads(context, { reader, entities, cursors }),
-    eventHistory: new EventHistory(context, { entities, workQueue, stable }),
+    eventHistory: new EventHistory(context, { entities, workQueue, stabilityTest }),
   };
 }

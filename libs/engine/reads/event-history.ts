@@ -1,5 +1,5 @@
 import { formatDot, regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
-import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { isSuperseded, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
@@ -14,7 +14,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface EventHistoryParts {
   readonly entities: CommittedEntities;
   readonly workQueue: WorkQueue;
-  readonly stable: (shard: number) => VersionVector;
+  readonly stabilityTest: (shard: number) => (dot: Dot) => boolean;
 }
 
 /** Unapplied events read per entity of a shard that another process owns. */
@@ -139,7 +139,7 @@ export class EventHistory {
     if (!includes(state.seen, dot)) return 'stored';
     const event = await this.storedEvent(dot, shard);
     if (event && isSuperseded(type, state, event.changes)) return 'superseded';
-    return includes(this.parts.stable(shard), dot) ? 'converged' : 'applied';
+    return this.parts.stabilityTest(shard)(dot) ? 'converged' : 'applied';
   }
 
   private async storedEvent({ actor, seq }: Dot, shard: number): Promise<Event | undefined> {

@@ -131,6 +131,7 @@ describe('a read whose database does not respond', () => {
       ...region,
       strongReads: undefined as never,
       readCovered: unused,
+      readSnapshot: unused,
       resultOf: unused,
       hasUnapplied: unused,
     });

@@ -7,6 +7,7 @@ import { TooStale, type ReadOutcome } from '../ports/service.js';
 import type { StrongReads } from './strong-reads.js';
 import type { BoundedLevel, FreshReads } from './fresh-reads.js';
 import { sessionAfter, type ReadRequest, type ReadResult, type ReadState } from './read-result.js';
+import { SnapshotReads, type ReadSnapshot } from './snapshot-reads.js';
 import { ValuesLimit } from './values-limit.js';
 import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -17,6 +18,7 @@ export interface LevelReadsParts {
   readonly strongReads: StrongReads;
   /** Waits until this region has everything that the session and the version name, and reads the entity. */
   readonly readCovered: (request: ReadRequest, seenByMajority: VersionVector) => Promise<ReadState>;
+  readonly readSnapshot: ReadSnapshot;
   readonly resultOf: (read: ReadState) => Promise<ReadResult>;
   /** True if events of the entity are stored and not applied. */
   readonly hasUnapplied: (request: ReadRequest) => Promise<boolean>;
@@ -76,13 +78,14 @@ export class LevelReads {
 
   private async readInSequence(
     requests: readonly ReadRequest[],
-    read: (one: ReadRequest) => Promise<ReadState>,
+    readAlone: (one: ReadRequest) => Promise<ReadState>,
   ): Promise<readonly ReadOutcome[]> {
     const results: ReadResult[] = [];
     const limit = requests.length > 1 ? new ValuesLimit() : undefined;
     let before: SessionCursors | undefined;
-    for (const one of requests) {
-      const state = await read(before ? { ...one, session: before } : one);
+    const reads = new SnapshotReads(requests, { readSnapshot: this.parts.readSnapshot, readAlone });
+    for (const [at, one] of requests.entries()) {
+      const state = await reads.read(at, before ? { ...one, session: before } : one);
       if (one.level.kind !== 'eventual') before = sessionAfter(state);
       const result = await this.parts.resultOf(state);
       limit?.add(result.value);

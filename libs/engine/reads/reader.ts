@@ -12,11 +12,16 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { ListedRow } from '../ports/entity-row.js';
+import type { FoundState, ListedRow } from '../ports/entity-row.js';
 import type { UnappliedRow } from '../ports/event-log.js';
 import type { EntityPage, ReadOptions, ReadOutcome } from '../ports/service.js';
 import type { StrongReads } from './strong-reads.js';
-import { typeNamed, type CommittedEntities, type CommittedValue } from '../shard/committed-entities.js';
+import {
+  decodeFoundState,
+  typeNamed,
+  type CommittedEntities,
+  type CommittedValue,
+} from '../shard/committed-entities.js';
 import { readUnapplied } from './event-history.js';
 import { OpenConflicts } from './open-conflicts.js';
 import type { FreshReads } from './fresh-reads.js';
@@ -25,6 +30,7 @@ import { mayNeedDecision, ReadResult, type ReadRequest, type ReadState } from '.
 import { readTogether } from './read-together.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { Sessions } from './sessions.js';
+import type { SnapshotEntity } from './snapshot-reads.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { storedVector } from '../shard/shard-state.js';
@@ -42,6 +48,9 @@ export interface ReaderParts {
 }
 
 const noConflicts: readonly string[] = [];
+
+/** With more entities that are not in memory, a read takes all its entities from the database. */
+const singleLookupsMax = 4;
 
 /**
  * Reads entities at all consistency levels, from the memory of the shard's owner or from the region's
@@ -61,6 +70,7 @@ export class Reader {
       fresh: parts.fresh,
       strongReads: parts.strongReads,
       readCovered: (request, seen) => this.readCovered(request, seen),
+      readSnapshot: (requests) => this.readSnapshot(requests),
       resultOf: (read) => this.resultOf(read),
       hasUnapplied: async ({ entity, shard }) => (await this.unapplied(entity, shard)).length > 0,
     });
@@ -151,22 +161,65 @@ export class Reader {
   }
 
   private async readNow(request: ReadRequest, seen: VersionVector): Promise<ReadState> {
-    const { cursors, staleness } = this.parts;
-    const { type, entity, shard, session, deadlineMillis } = request;
-    if (!cursors.hasStored(session)) await cursors.waitUntilCovered(session, 'stored', deadlineMillis);
+    const { cursors, entities, staleness, workQueue } = this.parts;
+    const { type, entity, shard, session } = request;
+    if (!cursors.hasStored(session)) await this.untilStored(request);
     const freshSince = {
       stored: staleness.since(shard, 'stored'),
       applied: staleness.since(shard, 'applied'),
     };
-    const isFullyApplied = this.parts.workQueue.stateOf(shard)?.unapplied.has(entityKey(entity)) === false;
+    const found = workQueue.stateOf(shard) ? undefined : await entities.lookups.find(entity);
+    if (found && !found.hasUnapplied) return this.readFound(request, found, freshSince.stored);
+    const isFullyApplied = workQueue.stateOf(shard)?.unapplied.has(entityKey(entity)) === false;
     const unapplied = isFullyApplied ? 'nothing' : await this.waitForSeenEvents(request, seen);
     const inMemory = this.parts.cache.get(entityKey(entity))?.state;
-    const state = inMemory ?? (await this.parts.entities.stateOf(entity));
+    const state = inMemory ?? (await entities.stateOf(entity));
     if (!inMemory) await this.untilInMemory(entity, shard, state.seen);
     const sinceMillis = unapplied === 'nothing' ? freshSince.stored : freshSince.applied;
     const causal = request.level.kind === 'causal';
     const quarantined = unapplied === 'quarantined';
     return { type, entity, shard, state, quarantined, session, causal, sinceMillis };
+  }
+
+  private async untilStored({ session, deadlineMillis }: ReadRequest): Promise<void> {
+    const { cursors } = this.parts;
+    await cursors.waitUntilCovered(session, 'stored', deadlineMillis);
+  }
+
+  /** @see ReadSnapshot */
+  private async readSnapshot(requests: readonly ReadRequest[]): Promise<readonly SnapshotEntity[]> {
+    const { cache, entities, staleness, workQueue } = this.parts;
+    const [first] = requests;
+    const missing = requests.filter(({ entity }) => !cache.get(entityKey(entity)));
+    const areOwned = missing.every(({ shard }) => workQueue.stateOf(shard));
+    if (!first || (areOwned && missing.length <= singleLookupsMax)) return [];
+    await this.untilStored(first);
+    const shards = new Set(requests.map(({ shard }) => shard));
+    const since = new Map([...shards].map((shard) => [shard, staleness.since(shard, 'stored')]));
+    const snapshot = await entities.lookups.findTogether(requests.map(({ entity }) => entity));
+    return snapshot.map((found) => ({
+      hasUnapplied: found.hasUnapplied,
+      read: (request) => this.readFound(request, found, since.get(request.shard)),
+    }));
+  }
+
+  private async readFound(
+    { type, entity, shard, session, level }: ReadRequest,
+    found: FoundState,
+    sinceMillis: number | undefined,
+  ): Promise<ReadState> {
+    const state = decodeFoundState(type, entity, found);
+    await this.untilInMemory(entity, shard, state.seen);
+    return {
+      type,
+      entity,
+      shard,
+      state,
+      quarantined: false,
+      session,
+      causal: level.kind === 'causal',
+      sinceMillis,
+    };
   }
 
   /**

@@ -66,7 +66,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const { workQueue, owners, clockGuard } = owned;
   const replication = buildReplication(context, owned, { policies: comparisonResults, processRequests });
   const { stable, receiver, publisher, peerTracker, proofs } = replication;
-  const memory = buildShardMemory(context, stable);
+  const memory = buildShardMemory(context, replication);
   const retryEventsOf = (from: string): void => {
     receiver.policiesCompared(from);
     workQueue.replayEventsOf(from);

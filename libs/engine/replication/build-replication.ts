@@ -25,7 +25,7 @@ export function buildReplication(
   }: { readonly policies: ComparedPolicies; readonly processRequests: ProcessRequests },
 ) {
   const { limits, identity, auth, hashing } = context;
-  const peerTracker = new PeerTracker(context, { workQueue });
+  const peerTracker = new PeerTracker(context, { workQueue, owners });
   const proofs = new OriginProofs({ system: identity.system, region: identity.region, auth, hashing });
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
@@ -55,5 +55,6 @@ export function buildReplication(
     ackTracker: new AckTracker(context, { owners, processRequests }),
     /** The events of a shard that every region has applied. */
     stable: (shard: number): VersionVector => peerTracker.stable(shard),
+    stabilityTest: (shard: number) => peerTracker.stabilityTest(shard),
   };
 }

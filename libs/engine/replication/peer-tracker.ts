@@ -1,7 +1,8 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
-import { emptyVector, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { emptyVector, includes, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { StabilityTracker } from '@atoll/core/sessions/stability.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
+import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/peers.js';
 import { appliedVector, type ShardState } from '../shard/shard-state.js';
@@ -9,6 +10,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface PeerTrackerParts {
   readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly owners: Pick<ShardOwners, 'ownerOf'>;
 }
 
 export interface OwnEventsStored {
@@ -42,6 +44,8 @@ interface Peer {
   readonly reportedAtMillis: Map<number, number>;
   /** Shards in which its database had not joined at the last report. */
   readonly joiningShards: Set<number>;
+  /** By shard of another process of this region: what it has applied. */
+  readonly appliedOfOthers: Map<number, VersionVector>;
 }
 
 /**
@@ -103,6 +107,11 @@ export class PeerTracker {
     this.stabilityOf(state.shard).report(region, { applied, lastSeq, actor }, appliedVector(state));
   }
 
+  /** The same for a shard of another process. */
+  reportOfOther(region: string, { shard, applied, isJoining }: ShardHeartbeat): void {
+    this.peer(region).appliedOfOthers.set(shard, isJoining === true ? emptyVector : applied);
+  }
+
   /** The region has a new database: nothing more is stable until that has joined. */
   forgetApplied(shard: number, region: string): void {
     this.peers.get(region)?.reportedAtMillis.delete(shard);
@@ -129,6 +138,22 @@ export class PeerTracker {
     if (!state) return emptyVector;
     const isCounted = (region: string): boolean => countsForStability(state.actors, region);
     return this.stabilityOf(shard).stable(appliedVector(state), isCounted);
+  }
+
+  /**
+   * Whether an event that this region has applied is stable, in any shard: for what a read shows, never for a decision. In a shard of
+   * another process it is enough that the other regions have reported it as applied.
+   */
+  stabilityTest(shard: number): (dot: Dot) => boolean {
+    const { workQueue, owners } = this.parts;
+    const actors = owners.ownerOf(shard)?.actors;
+    const vectors =
+      workQueue.stateOf(shard) || !actors
+        ? [this.stable(shard)]
+        : this.context.peers.regions
+            .filter((region) => countsForStability(actors, region))
+            .map((region) => this.peers.get(region)?.appliedOfOthers.get(shard) ?? emptyVector);
+    return (dot) => vectors.every((vector) => includes(vector, dot));
   }
 
   /** The actor that a region writes as: `unknown` before its first heartbeat, `undefined` for a region that is not configured. */
@@ -183,6 +208,7 @@ export class PeerTracker {
         created: new Map(),
         reportedAtMillis: new Map(),
         joiningShards: new Set(),
+        appliedOfOthers: new Map(),
       };
       this.peers.set(region, peer);
     }

@@ -1,10 +1,12 @@
-import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { Dot } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue, emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import type { FoundState } from '../ports/entity-row.js';
 import type { EntityCache } from './entity-cache.js';
 import { EntityLookups } from './entity-lookups.js';
 import { decodeStoredState } from './decode-stored-state.js';
@@ -12,7 +14,8 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface CommittedEntitiesParts {
   readonly cache: EntityCache;
-  readonly stable: (shard: number) => VersionVector;
+  /** Which applied events of a shard reads show as stable. */
+  readonly stabilityTest: (shard: number) => (dot: Dot) => boolean;
 }
 
 export interface CommittedValue {
@@ -24,7 +27,7 @@ export interface CommittedValue {
 
 /** Entities as they are committed in this region now: from memory, or else from the database. */
 export class CommittedEntities {
-  private readonly lookups: EntityLookups;
+  readonly lookups: EntityLookups;
 
   constructor(
     private readonly context: RegionContext,
@@ -38,8 +41,7 @@ export class CommittedEntities {
     const cached = this.parts.cache.get(entityKey(entity));
     if (cached) return cached.state;
     const type = typeNamed(entity.type, this.context.types);
-    const text = await this.lookups.stateOf(entity);
-    return text === undefined ? emptyEntity : decodeStoredState(type, entity, text);
+    return decodeFoundState(type, entity, await this.lookups.find(entity));
   }
 
   /** @throws OperatingError unknown_type; LogUnavailable */
@@ -52,10 +54,10 @@ export class CommittedEntities {
   /** The value that clients read. For bounded counters it includes what this region may spend. */
   valueOf(type: EntityType, state: EntityState, shard: number): JsonObject | undefined {
     // Computed for the few types that need it.
-    let stable: VersionVector | undefined;
+    let isStable: ((dot: Dot) => boolean) | undefined;
     return entityValue(type, state, {
       actor: this.context.log.identity.actor,
-      isStable: (dot) => includes((stable ??= this.parts.stable(shard)), dot),
+      isStable: (dot) => (isStable ??= this.parts.stabilityTest(shard))(dot),
     });
   }
 
@@ -63,6 +65,10 @@ export class CommittedEntities {
     const { log, types } = this.context;
     return shardOfEntity(entity, { shards: log.identity.shards, types });
   }
+}
+
+export function decodeFoundState(type: EntityType, entity: EntityRef, { state }: FoundState): EntityState {
+  return state === undefined ? emptyEntity : decodeStoredState(type, entity, state);
 }
 
 /** @throws OperatingError unknown_type */

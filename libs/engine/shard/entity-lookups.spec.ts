@@ -5,21 +5,21 @@ import { EntityLookups } from './entity-lookups.js';
 /** A statement that the lookups have sent. The test responds to it. */
 interface Statement {
   readonly ids: readonly string[];
-  readonly bytesMaxEach: number;
-  readonly answer: (states: readonly (string | null | undefined)[]) => void;
+  readonly answer: (states: readonly (string | undefined)[]) => void;
   readonly fail: (error: Error) => void;
 }
 
 function lookups() {
   const statements: Statement[] = [];
   const found = new EntityLookups({
-    states: (entities, bytesMaxEach) => {
-      const { promise, resolve, reject } = Promise.withResolvers<readonly (string | null | undefined)[]>();
-      statements.push({ ids: entities.map(({ id }) => id), bytesMaxEach, answer: resolve, fail: reject });
-      return promise;
+    states: async (entities) => {
+      const { promise, resolve, reject } = Promise.withResolvers<readonly (string | undefined)[]>();
+      statements.push({ ids: entities.map(({ id }) => id), answer: resolve, fail: reject });
+      return (await promise).map((state) => ({ state, hasUnapplied: false }));
     },
   });
-  const lookUp = (id: string): Promise<string | undefined> => found.stateOf({ type: 'cart', id });
+  const lookUp = async (id: string): Promise<string | undefined> =>
+    (await found.find({ type: 'cart', id })).state;
   return { statements, lookUp };
 }
 
@@ -32,22 +32,20 @@ const idsOf = (statements: readonly Statement[]): readonly (readonly string[])[]
   statements.map(({ ids }) => ids);
 
 describe('EntityLookups', () => {
-  it('sends concurrent lookups in two statements, and returns each result to its caller', async () => {
+  it('sends concurrent lookups in one statement, and returns each result to its caller', async () => {
     const { statements, lookUp } = lookups();
-    const results = ['a', 'b', 'c', 'd', 'e'].map(lookUp);
+    const results = ['a', 'b', 'c'].map(lookUp);
     await settle();
-    expect(idsOf(statements)).toEqual([
-      ['a', 'b', 'c'],
-      ['d', 'e'],
-    ]);
-    statements[1]?.answer(['"d"', undefined]);
-    statements[0]?.answer(['"a"', '"b"', '"c"']);
-    expect(await Promise.all(results)).toEqual(['"a"', '"b"', '"c"', '"d"', undefined]);
+    expect(idsOf(statements)).toEqual([['a', 'b', 'c']]);
+    statements[0]?.answer(['"a"', undefined, '"c"']);
+    expect(await Promise.all(results)).toEqual(['"a"', undefined, '"c"']);
   });
 
   it('collects lookups while two statements are running', async () => {
     const { statements, lookUp } = lookups();
-    const first = [lookUp('a'), lookUp('b')];
+    const first = [lookUp('a')];
+    await settle();
+    first.push(lookUp('b'));
     await settle();
     const later = [lookUp('a'), lookUp('c'), lookUp('d')];
     await settle();
@@ -60,30 +58,25 @@ describe('EntityLookups', () => {
     expect(await Promise.all([...first, ...later])).toEqual(['"old"', '"b"', '"new"', '"c"', '"d"']);
   });
 
-  it('puts at most 64 lookups in a statement', async () => {
+  it('puts at most 500 lookups in a statement', async () => {
     const { statements, lookUp } = lookups();
-    const results = Array.from({ length: 200 }, (_, at) => lookUp(`e${at}`));
-    for (let next = 0; next < 4; next += 1) {
+    const results = Array.from({ length: 1_100 }, (_, at) => lookUp(`e${at}`));
+    for (let next = 0; next < 3; next += 1) {
       await settle();
       statements[next]?.answer(statements[next]?.ids ?? []);
     }
     await Promise.all(results);
-    expect(statements.map(({ ids }) => ids.length)).toEqual([64, 64, 64, 8]);
+    expect(statements.map(({ ids }) => ids.length)).toEqual([500, 500, 100]);
   });
 
-  it('reads a long state again in its own statement without a limit', async () => {
+  it('asks again for the states that did not fit into a result', async () => {
     const { statements, lookUp } = lookups();
     const results = ['a', 'b', 'c', 'd'].map(lookUp);
     await settle();
-    statements[0]?.answer([null, '"b"']);
-    statements[1]?.answer(['"c"', '"d"']);
+    statements[0]?.answer(['"long"']);
     await settle();
-    expect(statements.map(({ ids, bytesMaxEach }) => [ids, bytesMaxEach])).toEqual([
-      [['a', 'b'], 65_536],
-      [['c', 'd'], 65_536],
-      [['a'], Infinity],
-    ]);
-    statements[2]?.answer(['"long"']);
+    expect(idsOf(statements.slice(1))).toEqual([['b', 'c', 'd']]);
+    statements[1]?.answer(['"b"', '"c"', '"d"']);
     expect(await Promise.all(results)).toEqual(['"long"', '"b"', '"c"', '"d"']);
   });
 
@@ -92,11 +85,12 @@ describe('EntityLookups', () => {
     const results = Promise.allSettled(['a', 'bad', 'c'].map(lookUp));
     await settle();
     statements[0]?.fail(new ReadRefused('invalid page'));
-    statements[1]?.answer(['"c"']);
     await settle();
-    expect(idsOf(statements.slice(2))).toEqual([['a'], ['bad']]);
-    statements[2]?.answer(['"a"']);
-    statements[3]?.fail(new ReadRefused('invalid page'));
+    expect(idsOf(statements.slice(1))).toEqual([['a'], ['bad']]);
+    statements[1]?.answer(['"a"']);
+    statements[2]?.fail(new ReadRefused('invalid page'));
+    await settle();
+    statements[3]?.answer(['"c"']);
     const [a, bad, c] = await results;
     expect([a, c]).toMatchObject([{ value: '"a"' }, { value: '"c"' }]);
     expect(bad).toMatchObject({ reason: expect.any(LogUnavailable) });
@@ -107,19 +101,18 @@ describe('EntityLookups', () => {
     const results = Promise.allSettled(['a', 'b', 'c'].map(lookUp));
     await settle();
     statements[0]?.fail(new LogUnavailable('away'));
-    statements[1]?.fail(new LogUnavailable('away'));
     expect((await results).map(({ status }) => status)).toEqual(['rejected', 'rejected', 'rejected']);
-    expect(statements).toHaveLength(2);
+    expect(statements).toHaveLength(1);
     const again = lookUp('a');
     await settle();
-    statements[2]?.answer(['"a"']);
+    statements[1]?.answer(['"a"']);
     expect(await again).toBe('"a"');
   });
 
-  it('sends no statement for malformed names', async () => {
+  it('sends no malformed name to the database', async () => {
     const { statements, lookUp } = lookups();
-    expect(await lookUp('a\u0000')).toBeUndefined();
-    expect(await lookUp('\ud800')).toBeUndefined();
-    expect(statements).toEqual([]);
+    for (const id of ['a\u0000', 'b', '\ud800']) void lookUp(id);
+    await settle();
+    expect(idsOf(statements)).toEqual([['', 'b', '']]);
   });
 });

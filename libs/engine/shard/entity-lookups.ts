@@ -1,26 +1,30 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
+import type { FoundState } from '../ports/entity-row.js';
 import { LogUnavailable, ReadRefused, type EventLog } from '../ports/event-log.js';
 
 interface Lookup {
   readonly entity: EntityRef;
-  readonly resolve: (state: string | undefined) => void;
+  readonly resolve: (found: FoundState) => void;
   readonly reject: (error: unknown) => void;
 }
 
 /** Two at once: the process handles the result of one while the database works on the other. */
 const statementsMax = 2;
 
-/** A statement returns at most 4 MiB (INV-15). Longer states are read one at a time. */
-const lookupsMax = 64;
-const bytesMaxEach = 64 * 1024;
+/** Of one statement: as many entities as one request may read, and the size at which its result ends (INV-15). */
+const lookupsMax = 500;
+const bytesMax = 4 * 1024 * 1024;
+
+/** Stands for a malformed name, which cannot be stored, and would make the whole statement fail. */
+const noEntity: EntityRef = { type: '', id: '' };
 
 /**
  * Reads the states of entities from the database. Lookups of the same moment share a statement, because its cost hardly
  * depends on the number of rows. If a row cannot be read, only its own lookup fails.
  */
 export class EntityLookups {
-  private pending: Lookup[] = [];
+  private readonly pending: Lookup[] = [];
   /** Lookups that need a statement of their own. */
   private readonly single: Lookup[] = [];
   private running = 0;
@@ -28,13 +32,18 @@ export class EntityLookups {
 
   constructor(private readonly log: Pick<EventLog, 'states'>) {}
 
-  /** @returns the state as canonical JSON; `undefined` if the entity has no events @throws LogUnavailable */
-  stateOf(entity: EntityRef): Promise<string | undefined> {
-    // A malformed name cannot be stored, and would make the whole statement fail.
-    if (!isWellFormed(entity.type) || !isWellFormed(entity.id)) return Promise.resolve(undefined);
+  /** @throws LogUnavailable */
+  find(entity: EntityRef): Promise<FoundState> {
     return new Promise((resolve, reject) => {
       this.pending.push({ entity, resolve, reject });
       this.startSoon();
+    });
+  }
+
+  /** The first of the entities, at least one, from one snapshot. @throws LogUnavailable */
+  findTogether(entities: readonly EntityRef[]): Promise<readonly FoundState[]> {
+    return this.states(entities.slice(0, lookupsMax)).catch((error: unknown) => {
+      throw asUnavailable(error);
     });
   }
 
@@ -50,7 +59,8 @@ export class EntityLookups {
 
   private start(): void {
     while (this.running < statementsMax) {
-      const lookups = this.takeNext();
+      const single = this.single.shift();
+      const lookups = single ? [single] : this.pending.splice(0, lookupsMax);
       if (lookups.length === 0) return;
       this.running += 1;
       void this.read(lookups).finally(() => {
@@ -60,28 +70,21 @@ export class EntityLookups {
     }
   }
 
-  /** Divides the pending lookups between the free statements. */
-  private takeNext(): readonly Lookup[] {
-    const single = this.single.shift();
-    if (single) return [single];
-    const share = Math.ceil(this.pending.length / (statementsMax - this.running));
-    return this.pending.splice(0, Math.min(share, lookupsMax));
-  }
-
   private async read(lookups: readonly Lookup[]): Promise<void> {
-    const isAlone = lookups.length === 1;
     try {
-      const entities = lookups.map(({ entity }) => entity);
-      const states = await this.log.states(entities, isAlone ? Infinity : bytesMaxEach);
-      for (const [at, lookup] of lookups.entries()) {
-        const state = states[at];
-        if (state === null) this.single.push(lookup);
-        else lookup.resolve(state);
-      }
+      const found = await this.states(lookups.map(({ entity }) => entity));
+      for (const [at, one] of found.entries()) lookups[at]?.resolve(one);
+      // Behind the others, so that many long states do not hold them up.
+      this.pending.push(...lookups.slice(found.length));
     } catch (error) {
-      if (error instanceof ReadRefused && !isAlone) this.single.push(...lookups);
+      if (error instanceof ReadRefused && lookups.length > 1) this.single.push(...lookups);
       else for (const { reject } of lookups) reject(asUnavailable(error));
     }
+  }
+
+  private states(entities: readonly EntityRef[]): Promise<readonly FoundState[]> {
+    const named = entities.map((one) => (isWellFormed(one.type) && isWellFormed(one.id) ? one : noEntity));
+    return this.log.states(named, bytesMax);
   }
 }
 

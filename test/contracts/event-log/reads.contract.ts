@@ -210,7 +210,7 @@ export function readsContract(opened: Opened): void {
     expect(await log.prepare({ entities: [], mutations: [] })).toEqual({ entities: [], mutations: [] });
   });
 
-  test('returns entity states in the given order, and null for a state over the size limit', async () => {
+  test('returns entity states in the given order up to a size, and whether events are unapplied', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);
     const long = `{"text":"${'ü'.repeat(40_000)}"}`;
@@ -220,7 +220,10 @@ export function readsContract(opened: Opened): void {
       entityRow(cart('long'), 0, long),
       entityRow({ type: 'other', id: 'gone' }, 0, '{"state":2}'),
     ];
-    await writer.write({ entities });
+    const unapplied = [cart('absent'), cart('ü/1'), cart('ü/1')].map(
+      (entity, at) => ({ dot: { actor: otherActor, seq: at + 1 }, entity, state: 'pending' }) as const,
+    );
+    await writer.write({ entities, unapplied });
     const requested = [
       cart('gone'),
       cart('absent'),
@@ -228,12 +231,14 @@ export function readsContract(opened: Opened): void {
       cart('ü/1'),
       { type: 'other', id: 'gone' },
     ];
-    const short = ['{"state":1}', undefined, null, '{"€":"🦀 \\u0000"}', '{"state":2}'];
-    expect(await log.states(requested, 1_000)).toEqual(short);
-    expect(await log.states([cart('long'), cart('long')], Infinity)).toEqual([long, long]);
-    const bytes = new TextEncoder().encode(long).length;
-    expect(await log.states([cart('long')], bytes)).toEqual([long]);
-    expect(await log.states([cart('long')], bytes - 1)).toEqual([null]);
+    const states = ['{"state":1}', undefined, long, '{"€":"🦀 \\u0000"}', '{"state":2}'];
+    const found = states.map((state, at) => ({ state, hasUnapplied: at === 1 || at === 3 }));
+    expect(await log.states(requested, Infinity)).toEqual(found);
+    const bytes = new TextEncoder().encode(`{"state":1}${long}`).length;
+    expect(await log.states(requested, bytes + 1)).toEqual(found.slice(0, 4));
+    expect(await log.states(requested, bytes)).toEqual(found.slice(0, 3));
+    expect(await log.states([cart('long'), cart('long')], 1)).toEqual([found[2]]);
+    expect(await log.states([cart('long'), cart('long')], Infinity)).toEqual([found[2], found[2]]);
     expect(await log.states([], 1_000)).toEqual([]);
   });
 

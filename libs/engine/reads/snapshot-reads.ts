@@ -1,0 +1,55 @@
+import { covers } from '@atoll/core/clocks/version-vector.js';
+import type { ReadRequest, ReadState } from './read-result.js';
+
+/** An entity in a snapshot of the database. */
+export interface SnapshotEntity {
+  /** Events of it are stored and not applied, so a read may have to wait for them. */
+  readonly hasUnapplied: boolean;
+  /** What the snapshot has. Decoded on demand, because the snapshot may be dropped before. */
+  read(request: ReadRequest): Promise<ReadState>;
+}
+
+/** Reads the first entities of the requests from one snapshot that covers their session. Returns none if memory serves them better. */
+export type ReadSnapshot = (requests: readonly ReadRequest[]) => Promise<readonly SnapshotEntity[]>;
+
+/**
+ * Reads the entities of one request in their order, many with one statement. No result is older than an earlier one: a snapshot has
+ * everything that was read before it, and it is dropped when an entity that was read alone is newer.
+ */
+export class SnapshotReads {
+  private snapshot: readonly SnapshotEntity[] = [];
+  /** Index of the request with which the snapshot begins. */
+  private first = 0;
+  private isFromMemory: boolean;
+
+  constructor(
+    private readonly requests: readonly ReadRequest[],
+    private readonly parts: {
+      readonly readSnapshot: ReadSnapshot;
+      readonly readAlone: (request: ReadRequest) => Promise<ReadState>;
+    },
+  ) {
+    this.isFromMemory = requests.length === 1;
+  }
+
+  /** @param request the one at this index, with the session after the reads before it */
+  read(at: number, request: ReadRequest): Promise<ReadState> {
+    return this.isFromMemory ? this.parts.readAlone(request) : this.readFromSnapshot(at, request);
+  }
+
+  private async readFromSnapshot(at: number, request: ReadRequest): Promise<ReadState> {
+    const { readSnapshot, readAlone } = this.parts;
+    if (at >= this.first + this.snapshot.length) {
+      this.snapshot = await readSnapshot(this.requests.slice(at));
+      this.first = at;
+    }
+    const entity = this.snapshot[at - this.first];
+    this.isFromMemory = entity === undefined;
+    if (entity === undefined) return readAlone(request);
+    const read = await entity.read(request);
+    if (!entity.hasUnapplied) return read;
+    const alone = await readAlone(request);
+    if (request.level.kind !== 'eventual' && !covers(read.state.seen, alone.state.seen)) this.snapshot = [];
+    return alone;
+  }
+}
