@@ -60,8 +60,8 @@ async function run(): Promise<void> {
   if (region === undefined) return exitWhenWritten(0);
   let wasReady = false;
   void announceWhenReady(region, settings, log).then(() => (wasReady = true));
-  const isReplaced = await Promise.race([region.replaced.then(() => true), stopped]);
-  if (isReplaced === true) await startAgain(region, log);
+  const restartReason = await Promise.race([region.restartReason, stopped]);
+  if (restartReason !== undefined) await startAgain(region, restartReason, log);
   region.api.announceStop();
   const delaySeconds = wasReady ? settings.stopDelaySeconds : 0;
   log('info', 'stopping', { delaySeconds });
@@ -82,8 +82,8 @@ function stopSignals(): Readonly<Record<'stopped' | 'hurried', Promise<void>>> {
  * Replaces this process by a new one with the same id. Work in progress for the earlier database can never end, so nothing of this
  * process is kept.
  */
-async function startAgain(region: RunningRegion, log: Log): Promise<void> {
-  log('warn', 'the region uses another database: the process starts again');
+async function startAgain(region: RunningRegion, reason: string, log: Log): Promise<void> {
+  log('warn', `${reason}: the process starts again`);
   const stopping = region.stop().catch((error: unknown) => log('warn', 'stopping has failed', { error }));
   await Promise.race([stopping, pause(restartMillisMax)]);
   replaceProcess([]);

@@ -23,8 +23,8 @@ export interface RunningRegion {
   readonly grpc: string;
   readonly api: RegionApi;
   readonly secrets: SecretRotation;
-  /** Resolves when the region uses another database. It has to be stopped, and started again. */
-  readonly replaced: Promise<void>;
+  /** Resolves with the reason when the process has to be stopped, and started again. */
+  readonly restartReason: Promise<string>;
   /** Finishes work in progress, releases the shards and closes all connections. */
   stop(): Promise<void>;
 }
@@ -43,8 +43,9 @@ export async function startRegion(
   version: string,
   attemptsLeft = 3,
 ): Promise<RunningRegion> {
-  const replacement = Promise.withResolvers<void>();
-  const root = AppModule.forRoot(settings, { log, version, restart: replacement.resolve });
+  const restartReason = Promise.withResolvers<string>();
+  const restart = (reason = 'the region uses another database'): void => restartReason.resolve(reason);
+  const root = AppModule.forRoot(settings, { log, version, restart });
   const usesTls = settings.certificates !== undefined;
   const app = await createApplication(root, { region: settings.region, usesTls, log });
   try {
@@ -60,7 +61,7 @@ export async function startRegion(
     grpc: formatEndpoint(settings.grpc),
     api: app.get<RegionApi>(REGION_API),
     secrets: app.get(SecretRotation),
-    replaced: replacement.promise,
+    restartReason: restartReason.promise,
     async stop() {
       // First, because other processes cannot forward commands to this one when its port is closed.
       await Promise.race([

@@ -1,9 +1,14 @@
+import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { startBalancer } from '@atoll/devstack/regions/balancer.js';
+import { startRegionProcess } from '@atoll/devstack/regions/region-process.js';
+import { freePort } from '../api/free-port.js';
 import { sendRequest } from '../api/http-client.js';
 import { startNginx } from '../api/nginx.js';
 import { requiredProgram } from '../required-program.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { startPgBouncer } from './pg-bouncer.js';
 import { until } from './until.js';
 
 const places = [0, 1, 2];
@@ -90,3 +95,31 @@ it('no plain write fails while three processes are replaced one after another, a
   console.log(`${failures.length} of ${sent} writes have failed`);
   expect(failures.slice(0, 10)).toEqual([]);
 }, 300_000);
+
+it('a process that alone has lost its database closes its ports', async (context) => {
+  const pooler = await startPgBouncer(context, harness.databaseUrl('us'));
+  context.onTestFinished(() => pooler.stop());
+  const { ATOLL_CONFIG: declaration = '' } = harness.environmentOf('us');
+  const pooled = await startRegionProcess({
+    stack: harness.stack,
+    region: 'us',
+    members: harness.regions,
+    keys: harness.keys,
+    declaration,
+    environment: { ATOLL_POSTGRES_URL: pooler.url },
+    ports: { http: await freePort(), grpc: await freePort() },
+    name: 'us-2',
+    program: regionProgram,
+    logFile: `${harness.service('us').logFile}.pooled`,
+    readyMillisMax: undefined,
+  });
+  context.onTestFinished(() => pooled.kill());
+  const write = { method: 'PATCH' as const, url: '/v1/entities/cart/pooled', body: '{"coupon":"A"}' };
+  await expect.poll(async () => (await sendRequest(pooled.httpUrl, write)).status).toBe(200);
+
+  await pooler.stop();
+  await expect
+    .poll(() => readFileSync(pooled.logFile, 'utf8'))
+    .toMatch(/only other processes of the region reach[^]*does not respond yet/);
+  await expect(sendRequest(pooled.httpUrl, { method: 'GET', url: '/livez' })).rejects.toThrow();
+});

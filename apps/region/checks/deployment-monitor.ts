@@ -2,16 +2,20 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
+import type { Region } from '@atoll/engine/region/build-region.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { checkPeer } from '@atoll/adapters/grpc/check-peer.js';
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import type { Settings } from '../config/settings.js';
-import { CERTIFICATES, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import type { ProcessHost } from '../config/settings.module.js';
+import { CERTIFICATES, ENGINE, HOST, SETTINGS, TELEMETRY } from '../injection-tokens.js';
 import { PeerKeys } from '../peers/peer-keys.js';
 import { expiryProblems, usedCertificates } from './check-certificates.js';
 
 const pauseMillis = 10_000;
+/** After an outage of the database, the processes of a region reconnect within fewer seconds of each other. */
+const aloneSecondsMax = 5;
 
 /** @returns `undefined` to keep the last result */
 type Check = () => Promise<readonly DeploymentProblem[] | undefined>;
@@ -28,11 +32,14 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
     @Inject(SETTINGS) private readonly settings: Settings,
     @Inject(TELEMETRY) private readonly telemetry: Telemetry,
     @Inject(CERTIFICATES) private readonly certificates: TlsCertificates | undefined,
+    @Inject(ENGINE) private readonly engine: Region,
+    @Inject(HOST) private readonly host: ProcessHost,
     private readonly log: PostgresEventLog,
     private readonly keys: PeerKeys,
   ) {}
 
   onApplicationBootstrap(): void {
+    void this.restartWithoutDatabase();
     void this.repeat('postgres', () => this.checkPostgres());
     void this.repeat('certificates', async () =>
       expiryProblems(await usedCertificates({ ...this.settings, certificates: this.certificates?.files })),
@@ -54,6 +61,20 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
       if (problems && !signal.aborted) this.telemetry.report(name, problems);
       await pause(pauseMillis, undefined, { signal, ref: false }).catch(() => undefined);
     }
+  }
+
+  /**
+   * The admin address ignores readiness, so other regions would keep calling a process that alone has no database. A process that
+   * starts opens no port until its database responds.
+   */
+  private async restartWithoutDatabase(): Promise<void> {
+    const { signal } = this.stopped;
+    for (let seconds = 0; seconds < aloneSecondsMax;) {
+      await pause(1_000, undefined, { signal, ref: false }).catch(() => undefined);
+      if (signal.aborted) return;
+      seconds = (await this.engine.process.hasLostDatabaseAlone()) ? seconds + 1 : 0;
+    }
+    this.host.restart('only other processes of the region reach its database');
   }
 
   /** Readiness already shows a database that does not respond. */

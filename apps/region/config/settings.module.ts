@@ -11,8 +11,8 @@ export interface ProcessHost {
   readonly log: Log;
   /** Product version, for OpenAPI. */
   readonly version: string;
-  /** Ends this process and starts another one, because the region uses another database. */
-  readonly restart: () => void;
+  /** Ends this process and starts another one. The default reason is that the region uses another database. */
+  readonly restart: (reason?: string) => void;
 }
 
 /** The settings, and what they name: the declaration of the entity types, and the certificates. */

@@ -121,6 +121,7 @@ export class Ownership {
     try {
       if (this.parts.owners.hasChanges) await this.makeChanges();
       const counted = await this.context.log.countRenewal();
+      this.parts.owners.isDatabaseFailing = false;
       if (!counted) return this.databaseReplaced();
       // An unchecked database counts nothing, and its number must not pass for one that this process has seen before.
       if (counted.isServerChecked)
@@ -132,6 +133,7 @@ export class Ownership {
       if (!counted.isServerChecked) this.parts.onDatabaseChange(hasFree ? 'uncertain' : 'restarted');
     } catch (error) {
       if (!isStorageError(error)) throw error;
+      this.parts.owners.isDatabaseFailing = true;
       this.context.telemetry.log('warn', 'shard leases could not be renewed', { reason: error.message });
     }
   }

@@ -11,6 +11,8 @@ export class ShardOwners {
   renewals = 0;
   /** Wakes `Ownership`, which reads the owners again. */
   readonly outdated = new Signal();
+  /** Whether the database has failed the last attempt to renew the leases. */
+  isDatabaseFailing = false;
   /** Addresses of the other live processes of the region. */
   siblings: readonly string[] = [];
   /** See `RegionService.routes`. */

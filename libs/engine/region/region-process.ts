@@ -195,6 +195,12 @@ export class RegionProcess implements RegionService {
     return this.components.readiness.whyNotReady();
   }
 
+  /** Whether the database fails for this process, and works for another one of the region. */
+  async hasLostDatabaseAlone(): Promise<boolean> {
+    const { owners, status } = this.components;
+    return owners.isDatabaseFailing && !this.refusal && (await status.hasAnyLease(owners.siblings));
+  }
+
   submit(command: Command, options: WriteOptions): Promise<WriteOutcome> {
     if (this.refusal) return Promise.reject(this.refusal);
     return this.components.commandHandler.handle(command, options);

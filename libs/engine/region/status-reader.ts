@@ -111,6 +111,16 @@ export class StatusReader {
     };
   }
 
+  /** Whether one of these processes has a valid lease, which shows that it reaches the database. */
+  async hasAnyLease(addresses: readonly string[]): Promise<boolean> {
+    const responses = await Promise.all(
+      addresses.map((address) => this.inTime(this.parts.processRequests.one(address, { kind: 'report' }))),
+    );
+    return responses.some(
+      (one) => !(one instanceof Error) && one.kind === 'report' && one.report.owned.length > 0,
+    );
+  }
+
   stalenessOfShards(): ReadonlyMap<number, number | null> {
     const { workQueue, staleness } = this.parts;
     return new Map(
