@@ -2,9 +2,18 @@ import { expect, inject, it, vi, type TestContext } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { buildProgram } from '@atoll/cli/program.js';
 import { newMutationId, type RequestRefused } from '@atoll/client';
-import { awaitConvergence, joinRegion, readTopology, removeRegion, revokeEscrow } from '@atoll/client/admin';
+import {
+  awaitConvergence,
+  createRegionClient,
+  joinRegion,
+  readTopology,
+  removeRegion,
+  revokeEscrow,
+} from '@atoll/client/admin';
+import { startBalancer } from '@atoll/devstack/regions/balancer.js';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
 import { topicOf } from '@atoll/engine/ports/transport.js';
+import { freePort } from '../api/free-port.js';
 import { readText } from '../conventions/repository.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness, type FaultHarnessOptions } from './faults/fault-harness.js';
@@ -121,10 +130,26 @@ it.concurrent(
     expect(out).toMatch(new RegExp(`^${uk} +${ca} +\\d+ +[1-9]`, 'm'));
     await expect(readView()).rejects.toThrow(`the data may be old: region ${ca} has`);
 
-    const plan = await joinRegion(at(ca), { dryRun: true });
+    // From here on, the operator and uk reach the region through a balancer.
+    const { http, grpc, readyHttp, readyGrpc } = suite.stack.region(ca).ports;
+    const admin = { http: await freePort(), grpc: await freePort() };
+    const balancer = await startBalancer({
+      processes: [{ http, grpc }],
+      client: { http: readyHttp, grpc: readyGrpc },
+      admin,
+    });
+    context.onTestFinished(() => balancer.close());
+    await suite.stack.grpcTarget(ca, admin.grpc);
+    await suite.stack.link(uk, ca).reset();
+    const atPort = (port: number) => createRegionClient({ region: ca, url: `http://127.0.0.1:${port}` });
+    await expect(readTopology(atPort(readyHttp))).rejects.toThrow('use its admin address');
+    const operator = atPort(admin.http);
+    expect(await readTopology(operator)).toMatchObject({ state: 'stopped' });
+
+    const plan = await joinRegion(operator, { dryRun: true });
     expect(plan).toMatchObject({ state: 'stopped', applied: false, missingEvents: 1, eventsOnlyHere: 0 });
-    expect(await joinRegion(at(ca), { dryRun: false })).toMatchObject({ applied: true });
-    expect(await joinRegion(at(ca), { dryRun: false })).toMatchObject({ applied: false });
+    expect(await joinRegion(operator, { dryRun: false })).toMatchObject({ applied: true });
+    expect(await joinRegion(operator, { dryRun: false })).toMatchObject({ applied: false });
     await suite.ready(ca);
     expect(await views(ca)).toBe(1);
     await vi.waitFor(() => readView("set atoll.max_staleness = '1 minute'"), patient.millisMax);
@@ -152,6 +177,7 @@ it.concurrent(
     await second.suite.ready('de');
     const isReported = async (): Promise<boolean> => {
       await second.addView('de');
+      expect(await first.views('fr'), 'views in production').toBeUndefined();
       const { problems } = await readTopology(first.at('fr'));
       return problems.some(({ problem }) =>
         problem.includes("no region of system 'production' has accepted"),

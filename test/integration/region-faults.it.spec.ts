@@ -1,3 +1,6 @@
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import {
@@ -10,6 +13,7 @@ import {
   type RegionClient,
 } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
+import { repositoryRoot } from '../paths.js';
 import type {} from './global-setup.js';
 import { clusterOf } from './faults/topic-tools.js';
 import { execute } from './own-database.js';
@@ -123,6 +127,26 @@ it('is not ready while its database stores nothing, and names the error of Postg
   await execute(url, 'drop trigger full_disk on atoll.event');
   await suite.ready('ap');
   await change('ap', 'cart', { field: 'coupon', op: 'set', value: 'after' });
+});
+
+it('moves no units if the program has the addresses of two regions swapped', async () => {
+  const stock = { type: 'stock', id: 'swapped' };
+  // A single unit is not shared among the regions.
+  const operations = [{ field: 'units', op: 'increment', by: 1 }];
+  await vi.waitFor(() => at('ap').change(stock, { operations }, { mutationId: 'swapped' }), patient);
+  const command = [
+    join(repositoryRoot, 'bin', 'atoll.js'),
+    ...'escrow drain --region eu --to us --apply'.split(' '),
+  ];
+  const env = {
+    ...process.env,
+    ATOLL_ENDPOINTS: `us=${suite.url('us')};eu=${suite.url('ap')};ap=${suite.url('eu')}`,
+  };
+  const ended: unknown = await promisify(execFile)(process.execPath, command, { env }).catch(
+    (error: unknown) => error,
+  );
+  expect((await at('ap').read(stock)).value).toMatchObject({ units: { escrowHere: 1 } });
+  expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining("leads to region 'ap'") });
 });
 
 // The last test, because eu does not return.
