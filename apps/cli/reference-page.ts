@@ -17,8 +17,8 @@ atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --to
 
 | option | what | default |
 | --- | --- | --- |
-| \`--settings <file>\` | YAML with \`endpoints\` (a URL per region), \`system\`, \`tokenFile\` and \`ca\`. The options below override it | \`ATOLL_OPERATOR_SETTINGS\`, unless \`--endpoint\` or \`ATOLL_ENDPOINTS\` names the regions |
-| \`--endpoint <region=url...>\` | regions and their URLs | \`ATOLL_ENDPOINTS\`, separated by semicolons |
+| \`--settings <file>\` | YAML with \`endpoints\` (a URL or a list of them per region), \`system\`, \`tokenFile\` and \`ca\`. The options below override it | \`ATOLL_OPERATOR_SETTINGS\`, unless \`--endpoint\` or \`ATOLL_ENDPOINTS\` names the regions |
+| \`--endpoint <region=url...>\` | regions and their URLs. Of several URLs for one region, a command uses the first that responds | \`ATOLL_ENDPOINTS\`, separated by semicolons |
 | \`--system <name>\` | the system of the regions | \`ATOLL_SYSTEM\`, else the system that responds first |
 | \`--token <token>\` | bearer token | the \`tokenFile\` of \`--settings\`, else \`ATOLL_TOKEN\`, else the \`tokenFile\` of \`ATOLL_OPERATOR_SETTINGS\` |
 | \`--region <name>\` | the region that gets the request | the first region |

@@ -139,7 +139,7 @@ it('reports the same problems as a region that runs', async () => {
   expect(problems).toMatchObject([
     { name: 'certificates', result: 'warning', found: expect.stringContaining('of this region expires') },
     { name: 'Postgres', result: 'failed', remedy: expect.stringContaining('atoll.checkpoint set logged') },
-    { name: 'region eu', result: 'failed', remedy: expect.stringContaining('ATOLL_PEER_KEYS') },
+    { name: 'region eu', result: 'failed', remedy: expect.stringContaining('`peerKeys`') },
   ]);
   expect(checksOf(report).at(-1)).toMatchObject({ name: 'clock', found: 'agrees with eu, Postgres' });
   expect(report.code).toBe(1);

@@ -404,10 +404,11 @@ describe('a command that changes the cluster', () => {
   it('only shows the escrow of a region without --apply', async () => {
     // A single unit is not shared among the regions.
     await atoll(['change', 'stock', '1', '--increment', 'units=1']);
-    expect((await atoll(['escrow', 'drain', '--to', 'eu'])).out).toBe(
+    await expect(atoll(['escrow', 'drain', '--to', 'eu'])).rejects.toThrow(/required option '--region/);
+    expect((await atoll(['escrow', 'drain', '--region', 'us', '--to', 'eu'])).out).toBe(
       `stock/1: us~1 may spend 1 and add 0\n1 counter\n${dryRunNote}\n`,
     );
-    expect((await json('escrow', 'drain', '--to', 'eu')).applied).toBe(false);
+    expect((await json('escrow', 'drain', '--region', 'us', '--to', 'eu')).applied).toBe(false);
   }, 60_000);
 });
 
@@ -478,6 +479,12 @@ describe('atoll region', () => {
     );
     expect((await atoll(['region', 'add', 'eu'])).code).toBe(2);
   });
+});
+
+it('uses the first of several URLs of a region at which a process responds', async () => {
+  const [first, closed] = [endpoints[0] ?? '', 'us=http://127.0.0.1:1'];
+  const chosen = await readEndpoints({ endpoint: [closed, first, closed] });
+  expect(chosen.map(({ region, url }) => `${region}=${url}`)).toEqual([first]);
 });
 
 describe('with an address that leads to another region or system', () => {

@@ -78,7 +78,25 @@ export async function readEndpoints(
   const system = { name: name ?? file?.system };
   const given = named ?? file?.listEndpoints() ?? [];
   const endpoints = given.length > 0 ? given.map(readEndpoint) : await endpointsOfStack(flags.portBase);
-  return endpoints.map(([region, url]) => ({ region, system, url, ...(token ? { token } : {}) }));
+  return Promise.all(
+    [...new Set(endpoints.map(([region]) => region))].map(async (region) => {
+      const urls = endpoints.flatMap(([name, url]) => (name === region ? [url] : []));
+      return { region, system, url: await chooseUrl({ region, system }, urls), ...(token ? { token } : {}) };
+    }),
+  );
+}
+
+const probeMillisMax = 3_000;
+
+/** The first URL at which a process responds, ready or not; else the last one. @throws RequestRefused `wrong_region` */
+async function chooseUrl(
+  expected: Pick<RegionClientOptions, 'region' | 'system'>,
+  [url = '', ...others]: readonly string[],
+): Promise<string> {
+  if (others.length === 0) return url;
+  const client = createRegionClient({ ...expected, url });
+  const isReady = await client.isReady(probeMillisMax).finally(() => client.close());
+  return isReady === undefined ? chooseUrl(expected, others) : url;
 }
 
 /** A client for each of `readEndpoints`. */

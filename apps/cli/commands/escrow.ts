@@ -26,7 +26,9 @@ export function addEscrowCommands(program: Command, invocation: Invocation): voi
   const escrow = program.command('escrow').description('move the escrow of bounded counters between regions');
   addEndpointOptions(
     escrow.command('drain').description("move a region's escrow to another region, before it is shut down"),
+    { withRegion: false },
   )
+    .requiredOption('--region <name>', 'the region that gives up its escrow')
     .requiredOption('--to <region>', 'the region that receives the escrow')
     .option('--apply', 'make the change; without it, only show what would change')
     .action((flags: DrainFlags) =>

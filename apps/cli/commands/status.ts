@@ -15,6 +15,7 @@ import {
   readMembers,
   readShards,
   readTopology,
+  unexplainedFailure,
   unfinishedOperations,
   warningsOf,
   withSettingsCompared,
@@ -223,7 +224,9 @@ function notesOf(answer: RegionStatus): readonly string[] {
   const building = isReplicating(topology) ? indexes.filter(({ ready }) => !ready) : [];
   // A region that is checking waits for calls too.
   const failed = links.filter(
-    (link) => link.failure !== null && [...cutOffFrom, ...topology.waitsFor].includes(link.region),
+    (link) =>
+      unexplainedFailure(topology, link) !== null &&
+      [...cutOffFrom, ...topology.waitsFor].includes(link.region),
   );
   return [
     ...(problem === null ? [] : [`${region} is not ready: ${problem}`]),

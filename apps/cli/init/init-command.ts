@@ -18,7 +18,7 @@ export function addInitCommand(program: Command, invocation: Invocation): void {
     .option('--kafka <region=brokers...>', 'Kafka brokers, such as us=kafka-1:9092,kafka-2:9092')
     .option(
       '--admin-host <region=hosts...>',
-      'where other regions and operators reach a region, also when it is not ready: a balancer, or the machines of its processes',
+      'where other regions and operators reach a region, also when it is not ready: a balancer, or the machines of its processes. With other ports than 7410 and 7420: HOST:HTTP_PORT:GRPC_PORT',
     )
     .option(
       '--client-host <region=hosts...>',

@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { usage } from '../terminal/exit.js';
+import { grpcPort, httpPort } from './templates.js';
 
 export interface InitFlags {
   readonly dir: string;
@@ -12,7 +13,14 @@ export interface InitFlags {
   readonly renew?: boolean;
 }
 
-type PerRegion = ReadonlyMap<string, readonly string[]>;
+type PerRegion<Value = string> = ReadonlyMap<string, readonly Value[]>;
+
+/** A balancer or a process, with its two ports. */
+interface AdminAddress {
+  readonly host: string;
+  readonly http: number;
+  readonly grpc: number;
+}
 
 /** The options of `atoll init`, each valid by itself. */
 export interface InitRequest {
@@ -22,8 +30,8 @@ export interface InitRequest {
   readonly adds: boolean;
   readonly system: string | undefined;
   readonly brokers: PerRegion;
-  /** DNS names and IP addresses, without brackets. */
-  readonly adminHosts: PerRegion;
+  /** Hosts are DNS names and IP addresses, without brackets. */
+  readonly adminAddresses: PerRegion<AdminAddress>;
   readonly clientHosts: PerRegion;
   readonly renews: boolean;
 }
@@ -36,15 +44,26 @@ export function readInitRequest(flags: InitFlags): InitRequest {
   const twice = named.find((region, index) => named.indexOf(region) < index);
   if (twice !== undefined) throw usage(`the region ${twice} is named twice`);
   if (flags.system !== undefined) checkName('system', flags.system);
-  const host = { isValid: isHost, example: 'us=atoll.us.example.org, without a port' };
   return {
     dir: flags.dir,
     named,
     adds: flags.add !== undefined,
     system: flags.system,
-    brokers: readPerRegion('--kafka', flags.kafka, { isValid: isAddress, example: 'us=kafka-1:9092' }),
-    adminHosts: readPerRegion('--admin-host', flags.adminHost, host),
-    clientHosts: readPerRegion('--client-host', flags.clientHost, host),
+    brokers: readPerRegion('--kafka', flags.kafka, 'us=kafka-1:9092', (text) =>
+      isAddress(text) ? text : undefined,
+    ),
+    adminAddresses: readPerRegion(
+      '--admin-host',
+      flags.adminHost,
+      `us=HOST, or us=HOST:${httpPort}:${grpcPort} with the ports of HTTP and gRPC`,
+      readAdminAddress,
+    ),
+    clientHosts: readPerRegion(
+      '--client-host',
+      flags.clientHost,
+      'us=atoll.us.example.org, without a port',
+      (text) => (isHost(text) ? text : undefined),
+    ),
     renews: flags.renew === true,
   };
 }
@@ -57,20 +76,29 @@ export function checkName(kind: 'region' | 'system', name: string): void {
   );
 }
 
-function readPerRegion(
+/** @param read returns `undefined` for an invalid value */
+function readPerRegion<Value>(
   option: string,
-  texts: readonly string[] = [],
-  { isValid, example }: { readonly isValid: (value: string) => boolean; readonly example: string },
-): PerRegion {
-  const values = new Map<string, readonly string[]>();
-  for (const text of texts) {
+  texts: readonly string[] | undefined,
+  example: string,
+  read: (text: string) => Value | undefined,
+): PerRegion<Value> {
+  const values = new Map<string, readonly Value[]>();
+  for (const text of texts ?? []) {
     const [, region, list = ''] = /^([^=]+)=(.*)$/.exec(text) ?? [];
-    const parts = list.split(',').map((part) => part.trim().toLowerCase());
-    if (region === undefined || !parts.every(isValid))
+    const parts = list.split(',').map((part) => read(part.trim().toLowerCase()));
+    if (region === undefined || !parts.every((part) => part !== undefined))
       throw usage(`${option} takes values such as ${example}, not ${JSON.stringify(text)}`);
     values.set(region, [...(values.get(region) ?? []), ...parts]);
   }
   return values;
+}
+
+function readAdminAddress(text: string): AdminAddress | undefined {
+  if (isHost(text)) return { host: text, http: httpPort, grpc: grpcPort };
+  const [, host = '', http, grpc] = /^(.+):(\d+):(\d+)$/.exec(text) ?? [];
+  if (![http, grpc].every((port) => isAddress(`${host}:${port}`))) return undefined;
+  return { host: host.replace(/^\[|\]$/g, ''), http: Number(http), grpc: Number(grpc) };
 }
 
 function isHost(text: string): boolean {

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { readSettings } from '@atoll/region/config/read-settings.js';
+import { BearerTokens } from '@atoll/region/operations/bearer-tokens.js';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { readEndpoints } from '../commands/endpoints.js';
 import { readOperatorSettings } from './operator-settings.js';
@@ -68,9 +69,30 @@ describe('atoll init', () => {
     await expectOneSystem(['us', 'eu']);
     const { peers, tokens } = await settingsOf('us');
     expect(peers).toEqual(new Map([['eu', ['10.0.0.1:7420', '[::2]:7420']]]));
-    expect(tokens).toContainEqual({ name: 'service', role: 'write', token: textOf('secrets/service-token') });
+    const caller = new BearerTokens(tokens).identify(`Bearer ${textOf('secrets/service-token')}`);
+    expect(caller).toEqual({ name: 'service', role: 'write' });
     expect(certificateOf('us').subjectAltName).toMatch(/DNS:us\.test, DNS:shop\.test$/);
     expect(certificateOf('eu').checkIP('::2')).toBeDefined();
+  });
+
+  it('gives a region nothing with which it could operate another one', async () => {
+    await init(two);
+    const withToken = Object.keys(files()).filter((path) =>
+      textOf(path).includes(textOf('secrets/admin-token')),
+    );
+    expect(withToken).toEqual(['secrets/admin-token']);
+    const { tokens } = await settingsOf('us');
+    for (const { token } of tokens)
+      expect(() => new BearerTokens(tokens).identify(`Bearer ${token}`)).toThrow('does not know');
+  });
+
+  it('writes the ports of processes that share a machine', async () => {
+    await init('--regions us,eu --kafka us=k:1 eu=k:2 --admin-host us=a eu=b:1:2,[::2]:3:4');
+    expect((await settingsOf('us')).peers).toEqual(new Map([['eu', ['b:2', '[::2]:4']]]));
+    expect(readOperatorSettings(join(dir, 'operator.yaml')).endpoints['eu']).toEqual([
+      'https://b:1',
+      'https://[::2]:3',
+    ]);
   });
 
   it('keeps every secret from other users and from Git', async () => {
@@ -206,6 +228,7 @@ describe('atoll init', () => {
     ['--add secrets', '', /cannot have the name of the folder/],
     ['--kafka ap=k:1', '', /there is no region ap/],
     ['--kafka us=k', '', /--kafka takes values such as us=kafka-1:9092/],
+    ['--admin-host us=a:7410', '', /with the ports of HTTP and gRPC/],
     ['--admin-host us=https://a', '', /--admin-host takes values such as/],
   ])('refuses %s without the file "%s", and writes nothing', async (line, lost, message) => {
     await init(two);
@@ -222,7 +245,7 @@ describe('operator.yaml', () => {
   const read = (flags: object) => readEndpoints(flags);
   let settings: string;
   beforeEach(async () => {
-    await init(two);
+    await init(two.replace(',::2', ''));
     settings = join(dir, 'operator.yaml');
   });
 
@@ -264,7 +287,7 @@ describe('operator.yaml', () => {
     ['tokenFile', 'token', /unknown setting token/],
     ['system', 'region', /is the settings file of a region/],
     ['ca: ca.pem', 'ca: operator.yaml', /contains no certificate/],
-    [/us: .*/, 'us: [a]', /must have a URL per region/],
+    [/us: .*/, 'us: { a: b }', /must have a URL per region/],
   ])('is refused with %s changed to %s', async (from, to, message) => {
     edit('operator.yaml', from, to);
     await expect(read({ settings })).rejects.toThrow(message);

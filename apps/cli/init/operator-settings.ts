@@ -7,8 +7,8 @@ import { parseYamlObject } from './deployment-folder.js';
 /** The settings file for the commands of an operator. Its paths start in its folder. */
 export interface OperatorSettings {
   readonly system?: string;
-  /** The URL of each region; empty if it is not filled in yet. */
-  readonly endpoints: Readonly<Record<string, string>>;
+  /** The URL of each region, or those of its processes; empty if it is not filled in yet. */
+  readonly endpoints: Readonly<Record<string, string | readonly string[]>>;
   readonly tokenFile?: string;
   /** PEM file with CAs that commands trust, besides those of the machine. */
   readonly ca?: string;
@@ -30,7 +30,7 @@ export function readOperatorSettings(file: string): OperatorSettings {
     if (typeof value !== 'string' || value === '') throw usage(`${file}: ${name} must be one value`);
   }
   const isObject = typeof endpoints === 'object' && endpoints !== null && !Array.isArray(endpoints);
-  const urls = isObject ? Object.values(endpoints) : [];
+  const urls = isObject ? Object.values(endpoints).flat() : [];
   if (urls.length === 0 || urls.some((url) => typeof url !== 'string'))
     throw usage(`${file}: endpoints must have a URL per region, such as { us: https://us.example.org:7410 }`);
   return content as unknown as OperatorSettings;
@@ -56,10 +56,11 @@ export function useOperatorSettings(file: string): OperatorAccess {
   return {
     system,
     listEndpoints: () =>
-      Object.entries(endpoints).map(([region, url]) => {
-        if (url === '')
+      Object.entries(endpoints).flatMap(([region, given]) => {
+        const urls = [given].flat();
+        if (urls.join('') === '')
           throw usage(`${file}: fill in endpoints.${region}, such as https://${region}.example.org:7410`);
-        return `${region}=${url}`;
+        return urls.map((url) => `${region}=${url}`);
       }),
     readToken: () => (tokenFile === undefined ? undefined : readBeside(tokenFile)),
   };

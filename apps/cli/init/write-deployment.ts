@@ -9,14 +9,14 @@
  * A run adds what is missing, so the same command completes a run that was interrupted. operator.yaml comes first, and lists the
  * regions. The settings file of a region comes last: a region that has one is complete, and never gets new keys.
  */
-import { createPublicKey, generateKeyPairSync, randomBytes } from 'node:crypto';
+import { createPublicKey, generateKeyPairSync, hash, randomBytes } from 'node:crypto';
 import { isIPv6 } from 'node:net';
 import { isCollection, isMap, Scalar, type Document } from 'yaml';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { DeploymentFolder, formatYaml, parseYamlObject } from './deployment-folder.js';
 import { checkName, type InitRequest } from './init-request.js';
 import { readOperatorSettings } from './operator-settings.js';
-import { grpcPort, httpPort, operatorTemplate, regionTemplate } from './templates.js';
+import { operatorTemplate, regionTemplate } from './templates.js';
 import { provideAuthority, readAuthority, writeCertificate } from './write-certificates.js';
 
 export interface InitOutcome {
@@ -64,9 +64,12 @@ export async function writeDeployment(request: InitRequest): Promise<InitOutcome
   if (complete.length === 0) await provideAuthority(folder, system);
   const { endpoints } = readOperatorSettings(folder.pathOf(operatorFile));
   for (const region of regions) {
-    const ofEndpoint = URL.parse(endpoints[region] ?? '')?.hostname.replace(/^\[|\]$/g, '');
-    const given = [request.adminHosts, request.clientHosts].flatMap((hosts) => hosts.get(region) ?? []);
-    const hosts = ofEndpoint ? [ofEndpoint, ...given] : given;
+    const urls = [endpoints[region] ?? []].flat();
+    const hosts = [
+      ...urls.flatMap((url) => URL.parse(url)?.hostname.replace(/^\[|\]$/g, '') || []),
+      ...(request.adminAddresses.get(region) ?? []).map(({ host }) => host),
+      ...(request.clientHosts.get(region) ?? []),
+    ];
     warnings.push(...(await writeCertificate(folder, { region, hosts, renews: request.renews })));
   }
   writeSecrets(folder, plan);
@@ -106,7 +109,7 @@ function planRun(folder: DeploymentFolder, request: InitRequest): Plan {
       `${path} belongs to the system ${system}, whose name cannot change: create another system with --dir`,
     );
   const regions = [...new Set([...known, ...named])];
-  const addressed = [request.brokers, request.adminHosts, request.clientHosts].flatMap((map) => [
+  const addressed = [request.brokers, request.adminAddresses, request.clientHosts].flatMap((map) => [
     ...map.keys(),
   ]);
   const unknown = addressed.find((region) => !regions.includes(region));
@@ -159,8 +162,10 @@ function writeOperatorFile(
   const kept: string[] = [];
   folder.edit(operatorFile, (document) => {
     for (const region of regions) {
-      const urls = request.adminHosts.get(region)?.map((host) => `https://${addressOf(host, httpPort)}`);
-      if (!fill(document, ['endpoints', region], urls?.slice(0, 1))) kept.push(`endpoints.${region}`);
+      const urls = request.adminAddresses
+        .get(region)
+        ?.map(({ host, http }) => `https://${addressOf(host, http)}`);
+      if (!fill(document, ['endpoints', region], urls)) kept.push(`endpoints.${region}`);
     }
   });
   return keptWarnings(folder.pathOf(operatorFile), kept);
@@ -200,12 +205,15 @@ function writeSecrets(folder: DeploymentFolder, { regions, complete, fresh }: Pl
   }
 }
 
-/** A token has no line end: Kubernetes and Prometheus would send it. Hexadecimal, so that no command takes it for an option. */
+/**
+ * A token has no line end: Kubernetes and Prometheus would send it. Hexadecimal, so that no command takes it for an option. The
+ * regions get only its hash, because it is valid in all of them.
+ */
 function createTokens(folder: DeploymentFolder): string {
   return tokenOwners
     .map(({ name, role }) => {
       const token = folder.provide(`secrets/${name}-token`, () => randomBytes(24).toString('hex')).trim();
-      return `- { name: ${name}, role: ${role}, token: ${JSON.stringify(token)} }\n`;
+      return `- { name: ${name}, role: ${role}, token: 'sha256:${hash('sha256', token)}' }\n`;
     })
     .join('');
 }
@@ -228,7 +236,7 @@ function writeSettings(
     for (const region of plan.regions) {
       // A region that was removed from this file stays removed.
       if (!plan.fresh.includes(region) && !document.hasIn(['kafka', region])) continue;
-      const peers = request.adminHosts.get(region)?.map((host) => addressOf(host, grpcPort));
+      const peers = request.adminAddresses.get(region)?.map(({ host, grpc }) => addressOf(host, grpc));
       const given = { kafka: request.brokers.get(region), ...(region === owner ? {} : { peers }) };
       for (const [setting, values] of Object.entries(given)) {
         const isEqual = fill(document, [setting, region], values ?? findEarlier(setting, region));

@@ -9,7 +9,7 @@ import { keyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
 import type { Environment } from '../config/find-settings.js';
 import { loadDeclaration } from '../config/load-declaration.js';
-import { readSettings } from '../config/read-settings.js';
+import { readSettings, withNamesOfFile } from '../config/read-settings.js';
 import { SettingsError, type Settings } from '../config/settings.js';
 import { kafkaSettingsOf } from '../kafka/kafka-settings.js';
 import { expiryProblems, usedCertificates } from './check-certificates.js';
@@ -50,7 +50,7 @@ export async function checkDeployment(
     peers.flatMap(({ name, report }) => (report.kind === 'responded' ? [[name, report.clock]] : [])),
   );
   if (database.clock) clocks.set(postgresClock, database.clock);
-  return [
+  const results: readonly CheckResult[] = [
     {
       name: 'settings',
       result: 'ok',
@@ -63,6 +63,10 @@ export async function checkDeployment(
     ...peers.flatMap((peer) => peerResults(peer, database.hasStarted)),
     ...checkClocks(clocks),
   ];
+  if (file === undefined) return results;
+  return results.map((one) =>
+    one.remedy === undefined ? one : { ...one, remedy: withNamesOfFile(one.remedy, environment) },
+  );
 }
 
 async function orSettingsError<T>(reading: Promise<T>): Promise<T | SettingsError> {

@@ -38,17 +38,17 @@ export async function readSettings(
     return await complete(resolvePaths(validate(found), found));
   } catch (error) {
     if (file === undefined || !(error instanceof SettingsError)) throw error;
-    throw new SettingsError(withNamesOfFile(error.message, found));
+    throw new SettingsError(withNamesOfFile(error.message, environment));
   }
 }
 
 /** Replaces the names of environment variables by those of the settings file, except where the variable is in use. */
-function withNamesOfFile(message: string, found: FoundSettings): string {
+export function withNamesOfFile(message: string, environment: Environment): string {
   return message.replace(/\b(ATOLL_[A-Z_]+)(?:=('[^']*'|\S+))?/g, (all, variable: string, value?: string) => {
     const [name] = definitions.find(([, { env }]) => env === variable) ?? [];
     // Each process has its own `advertise`, and all have the same file.
     if (name === undefined || name === 'advertise' || name === 'advertiseHttp') return all;
-    if (found[name] !== undefined && found[name].folder === undefined) return all;
+    if (nonEmpty(environment[variable]) ?? nonEmpty(environment[`${variable}_FILE`])) return all;
     return value === undefined ? `\`${name}\`` : `\`${name}: ${value.replace(/^'|'$/g, '')}\``;
   });
 }

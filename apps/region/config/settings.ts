@@ -16,6 +16,9 @@ export const roles = ['metrics', 'read', 'observe', 'write', 'admin'] as const;
 /** `metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe`: `read`, and everything that operators can read */
 export type Role = (typeof roles)[number];
 
+/** What follows it in a token of the settings is the hash of the real token, in hexadecimal. */
+export const hashedTokenPrefix = 'sha256:';
+
 export interface AccessToken {
   readonly token: string;
   readonly role: Role;
@@ -144,7 +147,8 @@ const tokenList = z
       token: z
         .string()
         .min(tokenLengthMin, `must have at least ${tokenLengthMin} characters`)
-        .regex(/^[\x21-\x7e]+$/, 'must be printable ASCII without spaces'),
+        .regex(/^[\x21-\x7e]+$/, 'must be printable ASCII without spaces')
+        .regex(/^(?!sha256:)|^sha256:[0-9a-f]{64}$/, 'must have 64 of 0-9 and a-f after sha256:'),
       role: z.enum(roles),
       name: callerName,
     }),
@@ -358,7 +362,7 @@ export const settingDefinitions = {
     secret: true,
     yaml: true,
     description:
-      'Bearer tokens of clients with their roles (`metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe` is `read` and the state of the regions, for people on call). A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
+      'Bearer tokens of clients with their roles (`metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe` is `read` and the state of the regions, for people on call). In place of a token, `sha256:` and its hash in hexadecimal keep it off the machine. A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
   },
   peerKeys: {
     env: 'ATOLL_PEER_KEYS',

@@ -1,7 +1,7 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { isIPv4 } from 'node:net';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { AccessToken, Role } from '../config/settings.js';
+import { hashedTokenPrefix, type AccessToken, type Role } from '../config/settings.js';
 
 /** Owner of an access token. */
 export interface Caller {
@@ -31,7 +31,9 @@ export class BearerTokens {
   /** From now on, these tokens are valid and no others. Without any, clients need no token. */
   replace(tokens: readonly AccessToken[]): void {
     this.digests = tokens.map(({ token, name, role }) => ({
-      digest: digestOf(token),
+      digest: token.startsWith(hashedTokenPrefix)
+        ? Buffer.from(token.slice(hashedTokenPrefix.length))
+        : digestOf(token),
       caller: { name, role },
     }));
   }

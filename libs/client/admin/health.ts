@@ -26,6 +26,11 @@ export function isCutOff(
   return isSilent(link) && !link.removed && !operations.some((one) => explainsSilence(one, direction));
 }
 
+/** Why calls to another region fail; `null` if they do not, or if a check of that region names the cause with its remedy. */
+export function unexplainedFailure({ problems }: Topology, { region, failure }: LinkInfo): string | null {
+  return problems.some(({ subject }) => subject === `region ${region}`) ? null : failure;
+}
+
 /**
  * How many events of a region another one lacks, by the databases of both. It needs no heartbeats, so it is also known for a region
  * that is stopped or cut off.
@@ -127,7 +132,7 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
     ...halfDone.map((one) => stateOf(one.summary, 'unfinished-operation', adviceFor(one))),
     ...silent.map((link) => ({
       text: `${region} receives no heartbeats from ${link.region}`,
-      ...(link.failure !== null && { detail: `calls fail: ${link.failure}` }),
+      ...(unexplainedFailure(topology, link) !== null && { detail: `calls fail: ${link.failure}` }),
       runbook: 'region-cut-off',
       isContact: true,
     })),
