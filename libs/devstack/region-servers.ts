@@ -1,4 +1,5 @@
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { databaseFaults, type DatabaseFaults, type StackPart } from './dev-stack.js';
@@ -95,7 +96,8 @@ function singlePostgres(options: PostgresServerOptions): Server {
   const snapshot = `${dataDirectory}-snapshot`;
   const replaceData = async (copy: () => Promise<void>): Promise<void> => {
     await kill();
-    rmSync(dataDirectory, { recursive: true, force: true });
+    // It can take seconds, and the links and balancers of all regions run in this process.
+    await rm(dataDirectory, { recursive: true, force: true });
     await copy();
     await start();
   };
@@ -106,12 +108,12 @@ function singlePostgres(options: PostgresServerOptions): Server {
     faults: {
       ...refused(`Postgres of ${region} has no standby`),
       async takeSnapshot() {
-        rmSync(snapshot, { recursive: true, force: true });
+        await rm(snapshot, { recursive: true, force: true });
         const copy = (): Promise<void> => copyTree({ from: dataDirectory, to: snapshot, resources });
         const server = running();
         await (server === undefined ? copy() : whileSuspended(server.identity, copy));
         // A server that starts with the copy would take the original for itself.
-        rmSync(join(snapshot, 'postmaster.pid'), { force: true });
+        await rm(join(snapshot, 'postmaster.pid'), { force: true });
       },
       async restoreSnapshot() {
         if (!existsSync(snapshot))
