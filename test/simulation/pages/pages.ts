@@ -182,7 +182,9 @@ export class Pages {
       before = Object.keys(shown.marks ?? {});
     });
     text.subscribe(() => undefined);
-    list?.subscribe(() => list.current().rows.forEach(({ value }) => checks.checkOnce(value as PageValue)));
+    list?.subscribe(() =>
+      list.current().rows.forEach(({ value }) => checks.rowShown(name, value as PageValue)),
+    );
     return page;
   }
 

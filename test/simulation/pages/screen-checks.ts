@@ -115,6 +115,12 @@ export class ScreenChecks {
     }
   }
 
+  /** A row can be newer than the object, and the next change is then based on it. */
+  rowShown(person: string, value: PageValue): void {
+    this.checkOnce(value);
+    for (const choice of choicesOf(value)) this.person(person).choices.add(choice);
+  }
+
   checkFresh(person: string, seen: Seen, announced: Seen): void {
     const hasAnnounced = Object.entries(announced).every(([actor, seq]) => (seen[actor] ?? 0) >= seq);
     this.check(hasAnnounced, `the page of ${person} is fresh, although it knows of a newer version`);
