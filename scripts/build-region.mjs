@@ -14,8 +14,10 @@ export const regionBundle = join(folder, 'dist', 'bundle');
 /**
  * These stay installed packages: they read files beside their code, or are loaded or patched through `require`. The `dependencies`
  * of `@atoll/region` are the packages that the bundle loads. Its `devDependencies` are in the bundle, or build it.
+ *
+ * `wasm-utils` recognizes only the buffers of its own copy of `dynamic-buffer`. With a second copy, checksums for Kafka are wrong.
  */
-const installed = /^(@grpc\/|kafkajs$|@platformatic\/wasm-utils$)/;
+const installed = /^(@grpc\/|kafkajs$|@platformatic\/(wasm-utils|dynamic-buffer)$)/;
 
 /** Nest imports these on demand, for features that a region does not use. */
 const unused =

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed, vi } from 'vitest';
 import type { EntityRead, EntityRef, FieldOperation, WriteResult } from '@atoll/api/types.js';
-import { createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, readLinks, type RegionClient } from '@atoll/client/admin';
 import { rehearse, startAtoll, type DrillPlan, type TestAtoll } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 import { repositoryRoot } from '../paths.js';
@@ -66,6 +66,8 @@ describe('two regions in containers', () => {
 
     const first = await write(us, ada, setName('Ada'));
     expect((await readAfter(eu, ada, first)).value).toMatchObject({ name: 'Ada' });
+    // eu may also have fetched the event, which would hide that Kafka refuses it.
+    await expect.poll(() => readLinks(us), { timeout: healMillisMax }).toMatchObject([{ publishBacklog: 0 }]);
 
     await atoll.cut('eu');
     const [inUs, inEu] = [
