@@ -93,10 +93,6 @@ export class MemoryDatabase {
   readonly indexes = new Map<string, IndexRecord>();
   /** Entities that one step of the build of an index passes. With 0, no build advances. */
   indexBuildStep = 100;
-  readonly consumerOffsets = new Map<
-    string,
-    { readonly topic: string; readonly partition: number; readonly offset: string }
-  >();
   readonly processes = new Map<
     string,
     { readonly address: string; readonly clientAddress?: string | undefined; readonly lastSeenMillis: number }

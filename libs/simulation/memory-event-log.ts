@@ -456,22 +456,6 @@ export class MemoryEventLog implements EventLog {
       this.database.shard(shard).publishedOffsets.set(cluster, seq);
   }
 
-  async saveConsumerOffsets(
-    positions: readonly { readonly topic: string; readonly partition: number; readonly offset: string }[],
-  ): Promise<void> {
-    for (const position of positions) {
-      this.database.consumerOffsets.set(`${position.topic}\n${position.partition}`, { ...position });
-    }
-  }
-
-  async consumerOffsets(): Promise<
-    readonly { readonly topic: string; readonly partition: number; readonly offset: string }[]
-  > {
-    return [...this.database.consumerOffsets.values()].sort(
-      (a, b) => compareBytes(a.topic, b.topic) || a.partition - b.partition,
-    );
-  }
-
   async dropMutations(horizonMillis: number, stable: ReadonlyMap<number, VersionVector>): Promise<number> {
     const { database } = this;
     database.mutationHorizonMillis = Math.max(database.mutationHorizonMillis, horizonMillis);

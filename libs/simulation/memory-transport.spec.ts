@@ -1,7 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { sleep } from '@atoll/engine/ports/clock.js';
 import { transportContract } from '@atoll/test/contracts/transport.contract.js';
-import { Receiver, Writer, type TransportHarness } from '@atoll/test/contracts/transport-harness.js';
+import {
+  Receiver,
+  subscribeTo,
+  Writer,
+  type TransportHarness,
+} from '@atoll/test/contracts/transport-harness.js';
 import { FixedLinks } from './links.js';
 import { ManualClock } from './manual-clock.js';
 import { MemoryClusters, type MemoryClustersOptions } from './memory-clusters.js';
@@ -43,11 +48,9 @@ function openHarness(changes: Partial<MemoryClustersOptions> = {}): MemoryHarnes
 transportContract('in memory', () => Promise.resolve(openHarness()));
 
 /** A publisher in us, and a receiver in eu that reads new records. */
-async function pairIn(
-  harness: MemoryHarness,
-): Promise<{ readonly writer: Writer; readonly receiver: Receiver }> {
+function pairIn(harness: MemoryHarness): { readonly writer: Writer; readonly receiver: Receiver } {
   const receiver = new Receiver();
-  await harness.run(harness.transport('eu').subscribe([], receiver.deliver));
+  subscribeTo(harness, harness.transport('eu'), receiver);
   return { writer: new Writer(harness, 'us'), receiver };
 }
 
@@ -60,16 +63,29 @@ describe('clusters in memory', () => {
     expect(harness.clusters.cluster('eu').partition('us', 0).records.length).toBe(1);
 
     const late = new Receiver();
-    const lost = { topic: 'atoll.events.us', partition: 0, offset: '2' };
-    await harness.run(harness.transport('eu').subscribe([lost], late.deliver));
+    subscribeTo(harness, harness.transport('eu'), late);
     await harness.until(() => late.records.length === 1, 'the remaining record is delivered');
     expect(late.records[0]?.offset).toBe('0');
+  });
+
+  it('are searched again for the first missing record after they have lost the position', async () => {
+    const harness = openHarness();
+    const writer = new Writer(harness, 'us');
+    const stored = Array.from({ length: 50 }, () => writer.createRecord(0));
+    await writer.publish(stored);
+    const receiver = new Receiver(stored);
+    subscribeTo(harness, harness.transport('eu'), receiver);
+    await harness.clock.advance(100);
+    harness.clusters.cluster('eu').loseTail('us', 0, 10);
+    await writer.publish([writer.createRecord(0)]);
+    await harness.until(() => receiver.records.length > 0, 'the new record is delivered');
+    expect(receiver.distinctValues('us', 0)).toEqual(['us/0/50']);
   });
 
   it('can lose or duplicate records', async () => {
     let copies = 0;
     const harness = openHarness({ copies: () => copies++ % 3 });
-    const { writer, receiver } = await pairIn(harness);
+    const { writer, receiver } = pairIn(harness);
     await writer.publish([writer.createRecord(0), writer.createRecord(0), writer.createRecord(0)]);
     await harness.until(() => receiver.records.length === 3, 'zero, one and two copies');
     expect(receiver.distinctValues('us', 0)).toEqual(['us/0/1', 'us/0/2']);
@@ -78,7 +94,7 @@ describe('clusters in memory', () => {
   it('store a request whose response is lost', async () => {
     const links = new FixedLinks(5);
     const harness = openHarness({ links });
-    const { writer, receiver } = await pairIn(harness);
+    const { writer, receiver } = pairIn(harness);
     links.cut('eu', 'us');
     await expect(writer.publish([writer.createRecord(0)])).rejects.toThrow('cluster eu: timeout');
     expect(harness.clock.monotonicMillis()).toBe(3000);
@@ -88,7 +104,7 @@ describe('clusters in memory', () => {
   it('let requests on different connections overtake each other', async () => {
     const links = new FixedLinks(100);
     const harness = openHarness({ links });
-    const { writer, receiver } = await pairIn(harness);
+    const { writer, receiver } = pairIn(harness);
     const [first, second] = [writer.createRecord(0), writer.createRecord(0)];
     const slow = writer.transport.publish('eu', 0, [first]);
     links.delay('us', 'eu', 1);
@@ -99,7 +115,7 @@ describe('clusters in memory', () => {
 
   it('deliver requests of a crashed process without responding to it', async () => {
     const harness = openHarness();
-    const { writer, receiver } = await pairIn(harness);
+    const { writer, receiver } = pairIn(harness);
     const dying = new MemoryTransport(harness.clusters, 'us');
     let settled = false;
     const mark = (): void => void (settled = true);

@@ -1,16 +1,14 @@
 import { assert } from '@atoll/core/encoding/assert.js';
+import { ReadPosition, type Offsets, type StartRule } from '@atoll/core/events/read-position.js';
 import {
-  restoredRecords,
   TransportUnavailable,
   type IncomingRecord,
   type OutgoingRecord,
+  type Subscriber,
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
 import type { MemoryCluster, MemoryClusters, MemoryPartition } from './memory-clusters.js';
-
-type Deliver = (records: readonly IncomingRecord[]) => Promise<void>;
-type Positions = Parameters<Transport['subscribe']>[0];
 
 /** Limits of one `deliver` call. Smaller than those of a real client, so that tests see several batches. */
 const batchRecordsMax = 100;
@@ -69,20 +67,15 @@ export class MemoryTransport implements Transport {
     });
   }
 
-  subscribe(positions: Positions, deliver: Deliver, isRestored = false): Promise<Subscription> {
-    const origins = this.#clusters.regions.filter((region) => isRestored || region !== this.#region);
+  subscribe(subscriber: Subscriber): Subscription {
     const subscription = new MemorySubscription({
       clusters: this.#clusters,
       cluster: this.#clusters.cluster(this.#region),
-      origins,
-      positions,
-      isRestored,
-      deliver,
+      subscriber,
       ended: () => this.#subscriptions.delete(subscription),
     });
     this.#subscriptions.add(subscription);
-    subscription.wake();
-    return Promise.resolve(subscription);
+    return subscription;
   }
 
   writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
@@ -150,37 +143,41 @@ export class MemoryTransport implements Transport {
 interface SubscriptionOptions {
   readonly clusters: MemoryClusters;
   readonly cluster: MemoryCluster;
-  readonly origins: readonly string[];
-  readonly positions: Positions;
-  readonly isRestored: boolean;
-  readonly deliver: Deliver;
+  readonly subscriber: Subscriber;
   readonly ended: () => void;
+}
+
+interface Reading {
+  readonly rule: StartRule<IncomingRecord>;
+  /** Absent until the first fetch. */
+  position?: ReadPosition<IncomingRecord>;
 }
 
 class MemorySubscription implements Subscription {
   readonly #options: SubscriptionOptions;
-  readonly #next = new Map<MemoryPartition, number>();
+  readonly #readings = new Map<MemoryPartition, Reading>();
   readonly #stopListening: () => void;
-  /** Partitions whose records are being delivered. */
-  readonly #inDelivery = new Set<MemoryPartition>();
+  /** Records that are being delivered, or whose delivery has failed. */
+  #batch: readonly IncomingRecord[] = [];
   #turn = 0;
-  #rewinds = 0;
   #cancelFetch: (() => void) | undefined;
   #delivery: Promise<void> | undefined;
   #stopped = false;
 
   constructor(options: SubscriptionOptions) {
     this.#options = options;
-    const earlier = options.isRestored ? restoredRecords : 0;
-    const given = new Map(
-      options.positions.map((at) => [`${at.topic}/${at.partition}`, Number(at.offset) - earlier]),
-    );
-    for (const partition of this.#partitions()) {
-      const end = partition.start + partition.records.length;
-      const start = options.isRestored ? partition.start : end;
-      this.#next.set(partition, given.get(`${partition.topic}/${partition.shard}`) ?? start);
-    }
     this.#stopListening = options.cluster.onRecords(() => this.wake());
+  }
+
+  add(origin: string, shard: number, overlapRecords: number): void {
+    const { cluster, subscriber } = this.#options;
+    const rule = { isMissing: subscriber.isMissing, overlapRecords };
+    this.#readings.set(cluster.partition(origin, shard), { rule });
+    this.wake();
+  }
+
+  remove(origin: string, shard: number): void {
+    this.#readings.delete(this.#options.cluster.partition(origin, shard));
   }
 
   /** Schedules a fetch, unless one is scheduled or in progress. */
@@ -199,22 +196,19 @@ class MemorySubscription implements Subscription {
 
   #fetch(): void {
     if (!this.#options.cluster.isUp) return;
-    const { batch, taken } = this.#take();
-    if (batch.length === 0) return;
-    const rewinds = this.#rewinds;
-    this.#delivery = this.#options.deliver(batch).then(
-      () => this.#delivered(0),
+    if (this.#batch.length === 0) this.#batch = this.#take();
+    if (this.#batch.length === 0) return;
+    this.#delivery = this.#options.subscriber.deliver(this.#batch).then(
       () => {
-        // `deliver` failed: deliver the same records again, unless a rewind repeats everything anyway.
-        if (rewinds === this.#rewinds) for (const [partition, from] of taken) this.#next.set(partition, from);
-        this.#delivered(retryMillis);
+        this.#batch = [];
+        this.#delivered(0);
       },
+      () => this.#delivered(retryMillis),
     );
   }
 
   #delivered(pauseMillis: number): void {
     this.#delivery = undefined;
-    this.#inDelivery.clear();
     if (pauseMillis === 0 || this.#stopped) return this.wake();
     this.#cancelFetch = this.#options.clusters.clock.after(pauseMillis, () => {
       this.#cancelFetch = undefined;
@@ -223,47 +217,34 @@ class MemorySubscription implements Subscription {
   }
 
   /** Takes records from the partitions in turn, starting with another one each time, so that none starves. */
-  #take(): { readonly batch: IncomingRecord[]; readonly taken: Map<MemoryPartition, number> } {
+  #take(): readonly IncomingRecord[] {
     const batch: IncomingRecord[] = [];
-    const taken = new Map<MemoryPartition, number>();
-    const partitions = this.#partitions();
+    const readings = [...this.#readings];
     this.#turn += 1;
+    const first = this.#turn % readings.length;
     let bytes = 0;
-    for (let i = 0; i < partitions.length; i += 1) {
-      const partition = partitions[(i + this.#turn) % partitions.length];
-      if (partition === undefined) continue;
-      let at = this.#positionIn(partition);
-      taken.set(partition, at);
+    for (const [partition, reading] of [...readings.slice(first), ...readings.slice(0, first)]) {
+      const { origin, shard, start, records } = partition;
+      const position = positionIn(partition, reading);
       while (batch.length < batchRecordsMax && bytes < batchBytesMax) {
-        const record = partition.records[at - partition.start];
+        const record = records[position.next - start];
         if (record === undefined) break;
-        const { origin, shard } = partition;
-        this.#inDelivery.add(partition);
-        batch.push({ origin, shard, value: record.value, proof: record.proof, offset: String(at) });
-        bytes += record.value.byteLength;
-        at += 1;
+        const { value, proof } = record;
+        const fetched = [{ origin, shard, value, proof, offset: String(position.next) }];
+        if (position.advance(fetched, position.next + 1).length === 0) continue;
+        batch.push(...fetched);
+        bytes += value.byteLength;
       }
-      this.#next.set(partition, at);
     }
-    return { batch, taken };
-  }
-
-  /** The next offset to read. An offset that does not exist means the earliest record. */
-  #positionIn(partition: MemoryPartition): number {
-    const at = this.#next.get(partition) ?? 0;
-    const end = partition.start + partition.records.length;
-    return at >= partition.start && at <= end ? at : partition.start;
+    return batch;
   }
 
   isBehind(origin: string, shard: number): boolean {
     const partition = this.#options.cluster.partitionsOf(origin)[shard];
-    if (partition === undefined || !this.#next.has(partition)) return false;
-    const end = partition.start + partition.records.length;
-    return this.#inDelivery.has(partition) || this.#positionIn(partition) < end;
-  }
-
-  #partitions(): readonly MemoryPartition[] {
-    return this.#options.origins.flatMap((origin) => this.#options.cluster.partitionsOf(origin));
+    const reading = partition && this.#readings.get(partition);
+    if (!reading) return false;
+    const isInBatch = this.#batch.some((record) => record.origin === origin && record.shard === shard);
+    return isInBatch || !reading.position || positionIn(partition, reading).next < offsetsOf(partition).end;
   }
 
   async stop(): Promise<void> {
@@ -273,8 +254,8 @@ class MemorySubscription implements Subscription {
   }
 
   rewind(): Promise<void> {
-    this.#rewinds += 1;
-    for (const partition of this.#partitions()) this.#next.set(partition, partition.start);
+    for (const [partition, reading] of this.#readings)
+      reading.position = new ReadPosition(offsetsOf(partition));
     this.wake();
     return Promise.resolve();
   }
@@ -286,4 +267,15 @@ class MemorySubscription implements Subscription {
     this.#cancelFetch?.();
     this.#cancelFetch = undefined;
   }
+}
+
+function offsetsOf({ start, records }: MemoryPartition): Offsets {
+  return { earliest: start, end: start + records.length };
+}
+
+/** Begins a search if the partition does not have the offset that was to be read next. */
+function positionIn(partition: MemoryPartition, reading: Reading): ReadPosition<IncomingRecord> {
+  const offsets = offsetsOf(partition);
+  if (!reading.position?.isWithin(offsets)) reading.position = new ReadPosition(offsets, reading.rule);
+  return reading.position;
 }

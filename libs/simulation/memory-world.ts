@@ -319,12 +319,12 @@ export class MemoryWorld {
   /** Transport whose deliveries wait while they are paused. */
   private withPausableDeliveries(region: string, transport: MemoryTransport): MemoryTransport {
     const subscribe = transport.subscribe.bind(transport);
-    transport.subscribe = (positions, deliver, isRestored) => {
+    transport.subscribe = ({ deliver, isMissing }) => {
       const deliverLater: typeof deliver = async (records) => {
         await this.pausedDeliveries.get(region);
         await deliver(records);
       };
-      return subscribe(positions, deliverLater, isRestored);
+      return subscribe({ deliver: deliverLater, isMissing });
     };
     return transport;
   }

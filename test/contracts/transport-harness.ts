@@ -1,5 +1,10 @@
 import { expect } from 'vitest';
-import type { IncomingRecord, OutgoingRecord, Transport } from '@atoll/engine/ports/transport.js';
+import type {
+  IncomingRecord,
+  OutgoingRecord,
+  Subscription,
+  Transport,
+} from '@atoll/engine/ports/transport.js';
 
 /** The environment of the transport contract: one cluster and processes that use it. Each harness has new region names. */
 export interface TransportHarness {
@@ -24,6 +29,22 @@ export interface TransportHarness {
   /** Size of the records that the transport has fetched and not delivered, and the limit for it. */
   buffered?(transport: Transport): { readonly bytes: number; readonly bytesMax: number };
   close(): Promise<void>;
+}
+
+/** The overlap of the subscriptions of tests. */
+export const overlapRecords = 2;
+
+/** Reads the partitions of both writers: those of all shards, or of some. */
+export function subscribeTo(
+  harness: TransportHarness,
+  transport: Transport,
+  receiver: Receiver,
+  shards: readonly number[] = Array.from({ length: harness.shards }, (_, shard) => shard),
+): Subscription {
+  const subscription = transport.subscribe(receiver);
+  for (const shard of shards)
+    for (const origin of harness.writers) subscription.add(origin, shard, overlapRecords);
+  return subscription;
 }
 
 /** Publishes numbered records, so that a test can check their order and detect lost ones. */
@@ -82,6 +103,19 @@ export class Receiver {
   #resume: () => void = () => undefined;
   #deliveries = 0;
   #failures = 0;
+  readonly #stored: ReadonlySet<string>;
+  /** How often the subscription has asked whether a record is missing. */
+  questions = 0;
+
+  /** @param stored what it has from the start */
+  constructor(stored: readonly OutgoingRecord[] = []) {
+    this.#stored = new Set(stored.map(({ value }) => nameOf(value)));
+  }
+
+  readonly isMissing = ({ value }: IncomingRecord): boolean => {
+    this.questions += 1;
+    return !this.#stored.has(nameOf(value));
+  };
 
   readonly deliver = async (records: readonly IncomingRecord[]): Promise<void> => {
     this.#deliveries += 1;

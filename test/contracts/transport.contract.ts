@@ -1,12 +1,11 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
-  topicOf,
   TransportUnavailable,
   type OutgoingRecord,
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
-import { Receiver, Writer, type TransportHarness } from './transport-harness.js';
+import { overlapRecords, Receiver, subscribeTo, Writer, type TransportHarness } from './transport-harness.js';
 
 export type { TransportHarness } from './transport-harness.js';
 
@@ -19,7 +18,8 @@ export function transportContract(name: string, open: () => Promise<TransportHar
     beforeEach(() => test.start());
     afterEach(() => test.end());
     deliversRecords(test);
-    startsAtOffsets(test);
+    readsWhatIsMissing(test);
+    readsItsPartitions(test);
     respectsTheReceiver(test);
     reportsBacklog(test);
     survivesClusterCrashes(test);
@@ -53,19 +53,15 @@ class TransportTest {
     return [new Writer(this.harness, one), new Writer(this.harness, other)];
   }
 
-  /** Subscribes without offsets, like a process that reads for the first time. */
-  async receiver(): Promise<Receiver> {
+  /** A process that lacks everything. */
+  receiver(): Receiver {
     const receiver = new Receiver();
-    await this.subscribe(receiver);
+    this.subscribe(receiver);
     return receiver;
   }
 
-  subscribe(
-    receiver: Receiver,
-    offsets: readonly { topic: string; partition: number; offset: string }[] = [],
-  ): Promise<Subscription> {
-    const transport = this.harness.transport(this.harness.reader);
-    return this.harness.run(transport.subscribe(offsets, receiver.deliver));
+  subscribe(receiver: Receiver, shards?: readonly number[]): Subscription {
+    return subscribeTo(this.harness, this.harness.transport(this.harness.reader), receiver, shards);
   }
 
   async untilAllOf(receiver: Receiver, ...writers: readonly Writer[]): Promise<void> {
@@ -75,7 +71,7 @@ class TransportTest {
 
 function deliversRecords(test: TransportTest): void {
   it('delivers the records of all other regions in the order of publishing per partition', async () => {
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     const [one, other] = test.writers();
     for (let round = 0; round < 5; round += 1) {
       await one.publish(one.createRecords(test.harness.shards * 3));
@@ -88,7 +84,7 @@ function deliversRecords(test: TransportTest): void {
   });
 
   it('publishes over several connections to a cluster at the same time', async () => {
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     const [one] = test.writers();
     const batches = Array.from({ length: 4 }, () => one.createRecords(20));
     const { reader } = test.harness;
@@ -101,7 +97,7 @@ function deliversRecords(test: TransportTest): void {
   });
 
   it('does not change values or MACs', async () => {
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     const [one] = test.writers();
     const allBytes = Uint8Array.from({ length: 512 }, (_, i) => i & 0xff);
     const values = [
@@ -128,7 +124,7 @@ function deliversRecords(test: TransportTest): void {
   });
 
   it('delivers records of up to 1.5 MiB, alone and among small ones', async () => {
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     const [one, other] = test.writers();
     await one.publish([one.createRecord(0, 1.5 * mebibyte)]);
     const mixed = [1, 1.5, 0, 0.5, 1.5, 0].map((size, i) => other.createRecord(i % 2, size * mebibyte));
@@ -140,7 +136,7 @@ function deliversRecords(test: TransportTest): void {
   });
 
   it('delivers foreign records without a proof', async () => {
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     const [one] = test.writers();
     await one.publish(one.createRecords(2));
     await test.harness.run(
@@ -153,61 +149,80 @@ function deliversRecords(test: TransportTest): void {
   });
 }
 
-function startsAtOffsets(test: TransportTest): void {
-  it('starts at the end without an offset', async () => {
+function readsItsPartitions(test: TransportTest): void {
+  it('delivers only the partitions that were added, and follows a shard to another process', async () => {
     const [one] = test.writers();
-    await one.publish(one.createRecords(test.harness.shards * 2));
-    const before = one.writtenCount;
-    const receiver = await test.receiver();
-    await one.publish(one.createRecords(test.harness.shards));
+    const [first, second] = [new Receiver(), new Receiver()];
+    const [giving, taking] = [test.subscribe(first, [0, 1]), test.subscribe(second, [2])];
+    await one.publish(one.createRecords(4));
     await test.harness.until(
-      () => receiver.distinctCount() >= test.harness.shards,
-      'the new records are delivered',
+      () => first.distinctCount() + second.distinctCount() >= 3,
+      'three shards are read',
     );
-    expect(receiver.distinctCount()).toBe(one.writtenCount - before);
+
+    giving.remove(one.region, 1);
+    await one.publish(one.createRecords(4));
+    taking.add(one.region, 1, overlapRecords);
+    await one.publish(one.createRecords(4));
+    await test.harness.until(
+      () => first.distinctCount() >= 4 && second.distinctCount() >= 6,
+      'the rest is read',
+    );
+    const countsOf = ({ records }: Receiver): number[] =>
+      [0, 1, 2, 3].map((shard) => records.filter((record) => record.shard === shard).length);
+    expect([countsOf(first), countsOf(second)]).toEqual([
+      [3, 1, 0, 0],
+      [0, 3, 3, 0],
+    ]);
   });
 
-  it('starts with the record at the given offset', async () => {
-    const [one, other] = test.writers();
-    const first = new Receiver();
-    const subscription = await test.subscribe(first);
-    await one.publish(one.createRecords(test.harness.shards * 4));
-    await other.publish(other.createRecords(test.harness.shards * 4));
-    await test.untilAllOf(first, one, other);
-    await test.harness.run(subscription.stop());
-
-    const last = new Map(first.records.map((record) => [`${record.origin}/${record.shard}`, record]));
-    await one.publish(one.createRecords(test.harness.shards * 2));
-    const second = new Receiver();
-    const offsets = [...last.values()].map(({ origin, shard, offset }) => {
-      return { topic: topicOf(origin), partition: shard, offset };
-    });
-    await test.subscribe(second, offsets);
-    await test.harness.until(
-      () => second.distinctCount() >= 4 * test.harness.shards,
-      'all records from the offsets on are delivered',
-    );
-    for (let shard = 0; shard < test.harness.shards; shard += 1) {
-      expect(second.distinctValues(one.region, shard)).toEqual(one.written.get(shard)?.slice(-3));
-      expect(second.distinctValues(other.region, shard)).toEqual(other.written.get(shard)?.slice(-1));
-    }
-  });
-
-  it('starts with the earliest record if the offset does not exist', async () => {
+  it('reads again after it had no partition', async () => {
     const [one] = test.writers();
-    await one.publish(one.createRecords(test.harness.shards * 2));
     const receiver = new Receiver();
-    const topic = topicOf(one.region);
-    await test.subscribe(receiver, [{ topic, partition: 0, offset: '1000000' }]);
-    await test.harness.until(() => receiver.distinctCount() === 2, 'partition 0 is delivered from its start');
-    expect(receiver.distinctValues(one.region, 0)).toEqual(one.written.get(0));
+    const subscription = test.subscribe(receiver, [0]);
+    await one.publish(one.createRecords(2));
+    await test.harness.until(() => receiver.distinctCount() === 1, 'shard 0 is read');
+    for (const origin of test.harness.writers) subscription.remove(origin, 0);
+    await one.publish([one.createRecord(0)]);
+    subscription.add(one.region, 1, overlapRecords);
+    await test.harness.until(() => receiver.distinctValues(one.region, 1).length === 1, 'shard 1 is read');
+    expect(receiver.distinctCount()).toBe(2);
+  });
+}
+
+function readsWhatIsMissing(test: TransportTest): void {
+  it('starts with the first missing record, and looks at few others', async () => {
+    const [one] = test.writers();
+    const stored = one.createRecords(800);
+    await one.publish(stored);
+    const missing = [0, 1, 3, 21];
+    await one.publish(
+      missing.flatMap((length, shard) => Array.from({ length }, () => one.createRecord(shard))),
+    );
+    const receiver = new Receiver(stored);
+    test.subscribe(receiver);
+    await one.publish(one.createRecords(4));
+    await test.harness.until(() => receiver.distinctCount() >= 29, 'missing and new records are delivered');
+    expect(receiver.records.length).toBe(29);
+    for (const [shard, count] of missing.entries())
+      expect(receiver.distinctValues(one.region, shard)).toEqual(one.written.get(shard)?.slice(-count - 1));
+    expect(receiver.questions).toBeLessThan(100);
+  });
+
+  it('starts with the earliest record if all are missing', async () => {
+    const [one] = test.writers();
+    await one.publish(one.createRecords(test.harness.shards * 20));
+    const receiver = test.receiver();
+    await test.untilAllOf(receiver, one);
+    receiver.expectAllOf(one);
   });
 
   it('delivers all records again after a rewind, then new ones', async () => {
     const [one, other] = test.writers();
-    const receiver = new Receiver();
-    await one.publish(one.createRecords(test.harness.shards * 3));
-    const subscription = await test.subscribe(receiver);
+    const stored = one.createRecords(test.harness.shards * 3);
+    const receiver = new Receiver(stored);
+    await one.publish(stored);
+    const subscription = test.subscribe(receiver);
     await other.publish(other.createRecords(test.harness.shards * 3));
     await test.untilAllOf(receiver, other);
     await test.harness.run(subscription.rewind());
@@ -222,21 +237,21 @@ function startsAtOffsets(test: TransportTest): void {
   it('delivers nothing after a stop', async () => {
     const [one] = test.writers();
     const stopped = new Receiver();
-    const subscription = await test.subscribe(stopped);
+    const subscription = test.subscribe(stopped);
     await one.publish(one.createRecords(4));
     await test.untilAllOf(stopped, one);
     await test.harness.run(subscription.stop());
     const before = stopped.records.length;
-    const other = await test.receiver();
+    const other = test.receiver();
     await one.publish(one.createRecords(4));
-    await test.harness.until(() => other.distinctCount() === 4, 'another subscription has the records');
+    await test.harness.until(() => other.distinctCount() === 8, 'another subscription has the records');
     expect(stopped.records.length).toBe(before);
   });
 }
 
 function respectsTheReceiver(test: TransportTest): void {
   it('delivers a batch again after a failed delivery', async () => {
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     receiver.failNext(2);
     const [one] = test.writers();
     await one.publish(one.createRecords(3));
@@ -251,7 +266,7 @@ function respectsTheReceiver(test: TransportTest): void {
     const receiver = new Receiver();
     receiver.pause();
     const transport = test.harness.transport(test.harness.reader);
-    await test.harness.run(transport.subscribe([], receiver.deliver));
+    subscribeTo(test.harness, transport, receiver);
     const buffered = (): { readonly bytes: number; readonly bytesMax: number } =>
       test.harness.buffered?.(transport) ?? { bytes: 0, bytesMax: 0 };
     for (let round = 0; round < 24; round += 1) {
@@ -275,7 +290,9 @@ function reportsBacklog(test: TransportTest): void {
     receiver.pause();
     const transport = harness.transport(harness.reader);
     expect(transport.isBehind(one.region, 0)).toBe(true);
-    await harness.run(transport.subscribe([], receiver.deliver));
+    subscribeTo(harness, transport, receiver, [0, 1]);
+    expect([transport.isBehind(one.region, 1), transport.isBehind(one.region, 2)]).toEqual([true, false]);
+    await harness.until(() => !transport.isBehind(one.region, 1), 'the ends are known');
     await one.publish([one.createRecord(0), one.createRecord(0)]);
     await harness.until(() => transport.isBehind(one.region, 0), 'the transport knows of the records');
     expect(transport.isBehind(one.region, 1)).toBe(false);
@@ -294,15 +311,10 @@ function reportsBacklog(test: TransportTest): void {
     const receiver = new Receiver();
     receiver.pause();
     const transport = harness.transport(harness.reader);
-    const fromStart = one.createRecords(harness.shards).map(({ shard }) => {
-      return { topic: topicOf(one.region), partition: shard, offset: '0' };
-    });
-    await harness.run(transport.subscribe(fromStart, receiver.deliver));
-    const shards = fromStart.map(({ partition }) => partition);
-    await harness.until(
-      () => shards.every((shard) => transport.isBehind(one.region, shard)),
-      'the transport is behind in every shard',
-    );
+    subscribeTo(harness, transport, receiver);
+    const shards = [...one.written.keys()];
+    await harness.until(() => receiver.batches.length > 0, 'a batch is being delivered');
+    expect(shards.filter((shard) => transport.isBehind(one.region, shard))).toEqual(shards);
     receiver.resume();
     await test.untilAllOf(receiver, one);
     await harness.until(
@@ -329,11 +341,11 @@ function survivesClusterCrashes(test: TransportTest): void {
     const local = harness.transport(harness.reader);
     const receiver = new Receiver();
     const reading = harness.transport(harness.reader);
-    await harness.run(reading.subscribe([], receiver.deliver));
+    subscribeTo(harness, reading, receiver);
     const [one] = test.writers();
     await one.publish(one.createRecords(2));
     expect(await writeControlRecord(local)).toBe('written');
-    expect(reading.isConnected()).toBe(true);
+    await harness.until(() => reading.isConnected(), 'the reader is open');
 
     await harness.crash();
     const error = await harness.run(
@@ -352,7 +364,7 @@ function survivesClusterCrashes(test: TransportTest): void {
 
   it('writes control records, which subscriptions do not deliver', async () => {
     const { harness } = test;
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     expect(await writeControlRecord(harness.transport(harness.reader))).toBe('written');
     const [one] = test.writers();
     await harness.run(publishUntilAcknowledged(harness, one, one.createRecords(1), 0));
@@ -362,7 +374,7 @@ function survivesClusterCrashes(test: TransportTest): void {
 
   it('loses no acknowledged record when the cluster crashes', async () => {
     const { harness } = test;
-    const receiver = await test.receiver();
+    const receiver = test.receiver();
     const [one] = test.writers();
     const publishing = [0, 1].map(async (connection) => {
       for (let round = 0; round < 40; round += 1)

@@ -9,28 +9,23 @@ import { attachStack, type DevStack } from '@atoll/devstack/stack.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
 import { limits, type KafkaDriverName, type KafkaSettings } from '@atoll/adapters/kafka/settings.js';
 import type { TransportHarness } from '../contracts/transport.contract.js';
-import { Receiver, Writer } from '../contracts/transport-harness.js';
+import { Receiver, subscribeTo, Writer } from '../contracts/transport-harness.js';
 import type {} from './global-setup.js';
 import { until } from './until.js';
 
 export const driverNames = ['kafkajs', 'platformatic'] as const;
 
-const shards = 4;
-
 export interface KafkaHarness extends TransportHarness {
   settings(region: string): KafkaSettings;
 }
 
-/**
- * Opens a receiver that starts at the end of the topics, and a writer. Waits until the receiver reads: `subscribe` returns
- * earlier if the broker is slow, and the receiver would then miss the first records.
- */
+/** Opens a receiver and a writer. Waits until the receiver reads. */
 export async function pairIn(
   harness: KafkaHarness,
 ): Promise<{ receiver: Receiver; writer: Writer; reading: Transport }> {
   const receiver = new Receiver();
   const reading = harness.transport(harness.reader);
-  await reading.subscribe([], receiver.deliver);
+  subscribeTo(harness, reading, receiver);
   await until(() => reading.isConnected());
   return { receiver, writer: new Writer(harness, harness.writers[0]), reading };
 }
@@ -76,7 +71,7 @@ export class HarnessBroker {
   }
 
   /** Uses new region names, and so new topics, for each test. */
-  open(driver: KafkaDriverName): KafkaHarness {
+  open(driver: KafkaDriverName, shards = 4): KafkaHarness {
     const run = randomBytes(4).toString('hex');
     const reader = `eu-${run}`;
     const writers = [`us-${run}`, `ap-${run}`] as const;

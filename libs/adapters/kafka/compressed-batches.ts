@@ -95,20 +95,17 @@ export async function readExpanded(
     if (!records.some(isWrapper)) return options.onRecords(topic, partition, records, next);
     for (const record of records) {
       await nextTurn(); // requests are answered between two batches
-      if (isClosed) return;
+      const from = options.nextOffset(topic, partition);
+      if (isClosed || from === undefined) return;
       const expanded = expand(record);
       if (expanded === undefined) options.onUnreadable?.();
       // The receiver refuses and counts a record without a value.
       const all = expanded ?? [{ offset: record.offset, value: new Uint8Array(), proof: undefined }];
       // A broker returns whole batches, also if reading begins inside one.
-      const from = options.nextOffset(topic, partition);
       const unread = all.filter(({ offset }) => offset >= from);
-      await options.onRecords(
-        topic,
-        partition,
-        unread,
-        record === records.at(-1) ? next : record.offset + 1n,
-      );
+      const after = record === records.at(-1) ? next : record.offset + 1n;
+      await options.onRecords(topic, partition, unread, after);
+      if (options.nextOffset(topic, partition) !== after) return;
     }
   };
   const reader = await read({ ...options, onRecords });

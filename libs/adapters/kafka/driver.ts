@@ -12,9 +12,7 @@ export interface KafkaDriver {
   offsetRanges(cluster: Cluster, topics: readonly string[]): Promise<readonly OffsetRange[]>;
   /** Connects with the first `send`. */
   sender(cluster: Cluster): Sender;
-  /**
-   * Reads all partitions of the topics, without sharing them with other consumers. Resolves when fetching has begun.
-   */
+  /** Reads partitions of the topics, without sharing them with other consumers. Resolves when fetching has begun. */
   read(cluster: Cluster, options: ReaderOptions): Promise<Reader>;
 }
 
@@ -44,10 +42,13 @@ export interface Sender {
 
 export interface ReaderOptions {
   readonly topics: readonly string[];
-  /** Called before the first fetch, and again whenever the client has lost its position. */
-  nextOffset(topic: string, partition: number): bigint;
   /**
-   * Receives consecutive records; reading continues at the offset `next`. Resolves when the buffer has room for more.
+   * Where the next fetch begins. Only `onRecords` moves it, also backwards. After `undefined`, this reader does not read the
+   * partition any more.
+   */
+  nextOffset(topic: string, partition: number): bigint | undefined;
+  /**
+   * Receives consecutive records, and the offset `next` that follows them. Resolves when the buffer has room for more.
    * Never rejects.
    */
   onRecords(topic: string, partition: number, records: readonly FetchedRecord[], next: bigint): Promise<void>;

@@ -1,7 +1,14 @@
+import { Socket } from 'node:net';
 import { CompressionTypes } from 'kafkajs';
-import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { topicOf, TransportUnavailable, type IncomingRecord } from '@atoll/engine/ports/transport.js';
-import { nameOf, Receiver, Writer } from '@atoll/test/contracts/transport-harness.js';
+import {
+  nameOf,
+  overlapRecords,
+  Receiver,
+  subscribeTo,
+  Writer,
+} from '@atoll/test/contracts/transport-harness.js';
 import {
   driverNames,
   HarnessBroker,
@@ -59,7 +66,7 @@ describe.each(driverNames)('topics with %s', (driver) => {
     expect(sizes).toEqual([name.length, 0, name.length]);
   });
 
-  it('are read from the earliest record when retention has deleted the saved offset', async () => {
+  it('are read from the earliest record when retention has deleted missing ones', async () => {
     const writer = new Writer(harness, harness.writers[0]);
     await writer.publish(Array.from({ length: 10 }, () => writer.createRecord(0)));
     const topic = topicOf(writer.region);
@@ -68,9 +75,7 @@ describe.each(driverNames)('topics with %s', (driver) => {
       await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '6' }] });
     });
     const receiver = new Receiver();
-    await harness
-      .transport(harness.reader)
-      .subscribe([{ topic, partition: 0, offset: '2' }], receiver.deliver);
+    subscribeTo(harness, harness.transport(harness.reader), receiver);
     await until(() => receiver.records.length === 4);
     expect(receiver.distinctValues(writer.region, 0)).toEqual(writer.written.get(0)?.slice(6));
   });
@@ -97,14 +102,46 @@ describe.each(driverNames)('topics with %s', (driver) => {
     await transport.close();
   });
 
-  it('of the local region are read if configured', async () => {
-    const transport = new KafkaTransport({ ...harness.settings(harness.reader), readsOwnTopic: true });
+  it('are fetched once by four processes together', async () => {
+    const writer = new Writer(harness, harness.writers[0]);
+    await writer.publish(Array.from({ length: 400 }, (_, at) => writer.createRecord(at % 4, 8192)));
+    /** What the connections of processes with these shards have received when they have all records. */
+    const bytesOf = async (...processes: readonly (readonly number[])[]): Promise<number> => {
+      const connect = vi.spyOn(Socket.prototype, 'connect');
+      const receivers = processes.map((shards) => {
+        const receiver = new Receiver();
+        const subscription = harness.transport(harness.reader).subscribe(receiver);
+        for (const shard of shards) subscription.add(writer.region, shard, 100);
+        return receiver;
+      });
+      await until(() => receivers.reduce((sum, one) => sum + one.records.length, 0) === 400);
+      const sockets = new Set(connect.mock.contexts as Socket[]);
+      connect.mockRestore();
+      return [...sockets].reduce((sum, socket) => sum + socket.bytesRead, 0);
+    };
+    const ofOne = await bytesOf([0, 1, 2, 3]);
+    expect(ofOne).toBeGreaterThan(400 * 8192);
+    expect(await bytesOf([0], [1], [2], [3])).toBeLessThanOrEqual(1.2 * ofOne);
+  });
+
+  it('are searched for the first missing record through compressed batches', async () => {
+    const [origin] = harness.writers;
+    const writer = new Writer(harness, origin);
+    await writer.publish([writer.createRecord(1)]);
+    const records = Array.from({ length: 9 }, () => writer.createRecord(0));
+    for (const { value } of records) await broker.inject(origin, 0, value, CompressionTypes.GZIP);
+    const receiver = new Receiver(records.slice(0, 4));
+    subscribeTo(harness, harness.transport(harness.reader), receiver, [0]);
+    await until(() => receiver.records.length >= 5);
+    expect(receiver.records.map(({ offset }) => offset)).toEqual(['4', '5', '6', '7', '8']);
+  });
+
+  it('of the local region can be read', async () => {
     const receiver = new Receiver();
-    await transport.subscribe([], receiver.deliver);
+    harness.transport(harness.reader).subscribe(receiver).add(harness.reader, 0, overlapRecords);
     const own = new Writer(harness, harness.reader);
-    await own.publish(own.createRecords(8));
+    await own.publish([own.createRecord(0)]);
     await until(() => receiver.hasAllOf(own));
-    await transport.close();
   });
 
   it('include a control topic, which another region may share', async () => {
@@ -155,7 +192,7 @@ describe('a broker, with both drivers', () => {
       const transport = new KafkaTransport(harness.settings(harness.reader));
       await transport.open();
       const receiver = new Receiver();
-      await transport.subscribe([], receiver.deliver);
+      subscribeTo(harness, transport, receiver);
       expect(transport.isConnected()).toBe(false);
       return { harness, transport, receiver };
     });
@@ -173,6 +210,23 @@ describe('a broker, with both drivers', () => {
 });
 
 describe('the drivers', () => {
+  it('platformatic reads the partitions in turns if their backlog does not fit into one response', async () => {
+    const harness = broker.open('platformatic', 6);
+    const writers = harness.writers.map((region) => new Writer(harness, region));
+    // Each fills the share of a partition in a response, and a response has room for 8 of the 12.
+    for (const writer of writers)
+      for (let at = 0; at < 3 * harness.shards; at += 1)
+        await writer.publish([writer.createRecord(at % harness.shards, 1_000_000)]);
+    const receiver = new Receiver();
+    const subscription = harness.transport(harness.reader).subscribe(receiver);
+    for (const { region, written } of writers)
+      for (const shard of written.keys()) subscription.add(region, shard, 3);
+    await until(() => receiver.hasAllOf(...writers));
+    const offsets = receiver.records.map(({ offset }) => offset);
+    expect(offsets.lastIndexOf('0')).toBeLessThan(offsets.indexOf('2'));
+    await harness.close();
+  });
+
   it.each([
     ['kafkajs', 'platformatic'],
     ['platformatic', 'kafkajs'],
@@ -180,7 +234,7 @@ describe('the drivers', () => {
     const harness = broker.open(writes);
     const reading = new KafkaTransport({ ...harness.settings(harness.reader), driver: reads });
     const receiver = new Receiver();
-    await reading.subscribe([], receiver.deliver);
+    subscribeTo(harness, reading, receiver);
     const writer = new Writer(harness, harness.writers[0]);
     const records = writer.createRecords(8);
     await writer.publish(records);

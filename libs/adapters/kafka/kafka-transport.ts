@@ -4,6 +4,7 @@ import {
   TransportUnavailable,
   type IncomingRecord,
   type OutgoingRecord,
+  type Subscriber,
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
@@ -16,7 +17,7 @@ import { loadDriver } from './load-driver.js';
 import { ProducerConnection } from './producer-connection.js';
 import { senderOf } from './sender-of.js';
 import { clusterOf, limits, type KafkaLog, type KafkaSettings } from './settings.js';
-import { KafkaSubscription, type StartOffsets } from './subscription.js';
+import { KafkaSubscription } from './subscription.js';
 import { controlTopicOf, ensureTopics, eventTopicShape, topicsIn } from './topics.js';
 import { withTimeout } from '../system/with-timeout.js';
 
@@ -98,38 +99,19 @@ export class KafkaTransport implements Transport {
     }
   }
 
-  async subscribe(
-    offsets: StartOffsets,
-    deliver: Parameters<Transport['subscribe']>[1],
-    isRestored = false,
-  ): Promise<Subscription> {
-    await this.#loading;
-    assert(this.#subscription === undefined, 'a process has one subscription');
-    const { region, readsOwnTopic } = this.#settings;
-    const origins = this.#regions().filter(
-      (origin) => readsOwnTopic === true || isRestored || origin !== region,
-    );
-    const subscription = new KafkaSubscription({
-      driver: this.#driver,
-      system: this.#settings.system,
+  subscribe(subscriber: Subscriber): Subscription {
+    assert(this.#subscription?.isStopped !== false, 'a process has one subscription');
+    const { region } = this.#settings;
+    this.#subscription = new KafkaSubscription({
+      driver: this.#loading,
       region,
       cluster: this.#clusterOf(region),
-      topics: origins.map((origin) => eventTopicShape(this.#settings, origin)),
-      offsets,
-      isRestored,
-      deliver,
+      topicOf: (origin) => eventTopicShape(this.#settings, origin),
+      subscriber,
       log: this.#log,
       watch: this.#watch,
     });
-    this.#subscription = subscription;
-    await subscription.start();
-    return {
-      rewind: () => subscription.rewind(),
-      stop: async () => {
-        await subscription.stop();
-        if (this.#subscription === subscription) this.#subscription = undefined;
-      },
-    };
+    return this.#subscription;
   }
 
   lastOwnRecords(cluster = this.#settings.region): Promise<readonly IncomingRecord[]> {
@@ -181,8 +163,9 @@ export class KafkaTransport implements Transport {
     const all = Promise.withResolvers<void>();
     const reading = this.#driver.read(this.#clusterOf(region), {
       topics: [topic],
-      nextOffset: (_topic, partition) => next.get(partition) ?? 0n,
-      onRecords: async (_topic, partition, records) => {
+      nextOffset: (_topic, partition) => (unread.has(partition) ? next.get(partition) : undefined),
+      onRecords: async (_topic, partition, records, after) => {
+        next.set(partition, after);
         for (const { value, proof, offset } of records) {
           const end = unread.get(partition);
           if (end === undefined) break;
@@ -272,10 +255,6 @@ export class KafkaTransport implements Transport {
   get #driver(): KafkaDriver {
     assert(this.#loaded !== undefined, 'the driver is loaded before topics are prepared or read');
     return this.#loaded;
-  }
-
-  #regions(): readonly string[] {
-    return Object.keys(this.#settings.brokers);
   }
 
   #clusterOf(region: string): Cluster {

@@ -21,8 +21,6 @@ export interface KafkaSettings {
   readonly clientId: string;
   /** Replicas of each partition within a cluster. Absent: the default of the cluster. */
   readonly replicationFactor?: number;
-  /** True to also deliver the events of this region. */
-  readonly readsOwnTopic?: boolean;
   /** Time limit of each request of a `publish`, including connecting. */
   readonly publishMillisMax?: number;
   readonly log?: KafkaLog;
@@ -80,8 +78,6 @@ export const limits = {
   publishMillisMax: 4000,
   /** Time to open a reader, before another attempt starts. */
   openMillisMax: 10_000,
-  /** How long `subscribe` waits for the first fetch. */
-  beginMillisMax: 2000,
   /** Pause between attempts to open a reader. Short, because an attempt is cheap. */
   reopenMillis: 250,
   /** Pause before records are delivered again after `deliver` failed. */

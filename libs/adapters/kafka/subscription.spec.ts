@@ -10,18 +10,15 @@ it('a subscription stops without waiting for a reader that is being opened', asy
   const silent = createServer().listen(0, '127.0.0.1');
   await once(silent, 'listening');
   const subscription = new KafkaSubscription({
-    driver: platformaticDriver({ clientId: 'test' } as KafkaSettings),
-    system: undefined,
+    driver: Promise.resolve(platformaticDriver({ clientId: 'test' } as KafkaSettings)),
     region: 'us',
     cluster: { brokers: [`127.0.0.1:${(silent.address() as AddressInfo).port}`] },
-    topics: [{ name: 'events', partitions: 1, replicationFactor: 1, config: {} }],
-    offsets: [],
-    isRestored: false,
-    deliver: () => Promise.resolve(),
+    topicOf: () => ({ name: 'events', partitions: 1, replicationFactor: 1, config: {} }),
+    subscriber: { deliver: () => Promise.resolve(), isMissing: () => true },
     log: () => undefined,
     watch: undefined,
   });
-  void subscription.start();
+  subscription.add('eu', 0, 1);
   const [socket] = (await once(silent, 'connection')) as [Socket];
   const result = await Promise.race([subscription.stop(), setImmediate('still waiting')]);
   socket.destroy();

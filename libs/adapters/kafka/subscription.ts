@@ -1,33 +1,22 @@
-import {
-  restoredRecords,
-  restoredRecordsMax,
-  topicOf,
-  type IncomingRecord,
-  type Subscription,
-  type Transport,
-} from '@atoll/engine/ports/transport.js';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { ReadPosition, type StartRule } from '@atoll/core/events/read-position.js';
+import type { IncomingRecord, Subscriber, Subscription } from '@atoll/engine/ports/transport.js';
 import type { ClusterWatch } from './checks/cluster-watch.js';
 import type { Cluster } from './cluster.js';
 import { DeliveryQueue } from './delivery-queue.js';
 import type { FetchedRecord, KafkaDriver, OffsetRange, Reader, TopicShape } from './driver.js';
 import { messageOf } from './error-message.js';
 import { limits, type KafkaLog, type KafkaLogLine } from './settings.js';
-import { ensureTopics, originOf } from './topics.js';
+import { ensureTopics } from './topics.js';
 import { withTimeout } from '../system/with-timeout.js';
 
-export type StartOffsets = Parameters<Transport['subscribe']>[0];
-
 export interface SubscriptionOptions {
-  readonly driver: KafkaDriver;
-  readonly system: string | undefined;
+  readonly driver: Promise<KafkaDriver>;
   /** The region of the cluster, for the log. */
   readonly region: string;
   readonly cluster: Cluster;
-  readonly topics: readonly TopicShape[];
-  readonly offsets: StartOffsets;
-  /** See `Transport.subscribe`. */
-  readonly isRestored: boolean;
-  readonly deliver: (records: readonly IncomingRecord[]) => Promise<void>;
+  readonly topicOf: (origin: string) => TopicShape;
+  readonly subscriber: Subscriber;
   readonly log: KafkaLog;
   /** Reports why reading fails. */
   readonly watch: Pick<ClusterWatch, 'failed' | 'succeeded' | 'batchSkipped'> | undefined;
@@ -39,58 +28,77 @@ interface OpenReader {
   readonly detach: () => void;
 }
 
-/** Why a reader ended: by an error, or because of `stop` or `rewind`. */
+/** Why a reader ended: by an error, or because the subscription has changed. */
 type ReaderEnd = { readonly kind: 'failed'; readonly error: unknown } | { readonly kind: 'requested' };
 
+/** A partition that is read. */
+interface Partition {
+  readonly origin: string;
+  readonly rule: StartRule<IncomingRecord>;
+  /** Absent until a reader has asked for the offsets of the partition. */
+  position: ReadPosition<IncomingRecord> | undefined;
+  /** The end offset that the cluster reported last. */
+  end: number;
+}
+
 /**
- * Reads every partition of some topics until it is stopped. When a reader fails, it opens another one at the same
- * offsets. It keeps the offsets itself; there is no consumer group.
+ * Reads partitions until it is stopped. When a reader fails, it opens another one at the same offsets. It also does that when a
+ * partition is added, because an idle fetch blocks its connection for seconds. There is no consumer group, and no offset is saved.
  */
 export class KafkaSubscription implements Subscription {
   readonly #options: SubscriptionOptions;
   readonly #queue: DeliveryQueue;
-  /** Per partition: the next offset to read. */
-  readonly #next = new Map<string, bigint>();
-  /** Per partition: the end offset that the cluster reported last. */
-  readonly #ends = new Map<string, bigint>();
-  #run: Promise<void> | undefined;
+  /** By `partitionKey`. */
+  readonly #partitions = new Map<string, Partition>();
+  readonly #run: Promise<void>;
   #endReader: (end: ReaderEnd) => void = () => undefined;
-  #onFirstRead: () => void = () => undefined;
-  #isReading = false;
+  #isReading: boolean | undefined;
+  #hasReader = false;
   #isStopped = false;
   #isRewinding = false;
 
   constructor(options: SubscriptionOptions) {
     this.#options = options;
-    for (const { topic, partition, offset: text } of options.offsets) {
-      const offset = parseOffset(text);
-      const start = offset !== undefined && options.isRestored ? offset - BigInt(restoredRecords) : offset;
-      if (start !== undefined) this.#next.set(partitionKey(topic, partition), start < 0n ? 0n : start);
-    }
     this.#queue = new DeliveryQueue({
-      deliver: options.deliver,
+      deliver: options.subscriber.deliver,
       bufferedBytesMax: limits.bufferedBytesMax,
       deliverBytesMax: limits.deliverBytesMax,
       redeliverMillis: limits.redeliverMillis,
       onFailure: (cause) => this.#log('error', `delivery of records failed: ${messageOf(cause)}`, cause),
     });
-  }
-
-  /** Resolves when reading has begun, or after `beginMillisMax`, so that a process can start without its cluster. */
-  async start(): Promise<void> {
-    const firstRead = new Promise<void>((resolve) => (this.#onFirstRead = resolve));
     this.#run = this.#readUntilStopped();
-    await withTimeout(limits.beginMillisMax, 'the first fetch', firstRead).catch(() => undefined);
   }
 
-  get isReading(): boolean {
+  add(origin: string, shard: number, overlapRecords: number): void {
+    const rule = { isMissing: this.#options.subscriber.isMissing, overlapRecords };
+    this.#partitions.set(this.#keyOf(origin, shard), { origin, rule, position: undefined, end: 0 });
+    this.#endReader({ kind: 'requested' });
+  }
+
+  remove(origin: string, shard: number): void {
+    this.#partitions.delete(this.#keyOf(origin, shard));
+    if (this.#partitions.size === 0) this.#endReader({ kind: 'requested' });
+  }
+
+  /** `undefined` without partitions, and until their first reader has opened or failed. */
+  get isReading(): boolean | undefined {
     return this.#isReading;
   }
 
-  /** Whether the cluster is known to have records of the region and shard that are not delivered yet. */
+  get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
+  /** See `Transport.isBehind`. */
   isBehind(origin: string, shard: number): boolean {
-    const key = partitionKey(topicOf(origin, this.#options.system), shard);
-    return (this.#ends.get(key) ?? 0n) > (this.#next.get(key) ?? 0n) || this.#queue.has(origin, shard);
+    const partition = this.#partitions.get(this.#keyOf(origin, shard));
+    if (!partition) return false;
+    const { position, end } = partition;
+    return !this.#hasReader || !position || position.next < end || this.#queue.has(origin, shard);
+  }
+
+  #keyOf(origin: string, shard: number): string {
+    return partitionKey(this.#options.topicOf(origin).name, shard);
   }
 
   get bufferedBytes(): number {
@@ -98,12 +106,12 @@ export class KafkaSubscription implements Subscription {
   }
 
   async stop(): Promise<void> {
-    const wasReading = this.#isReading;
+    const hadReader = this.#hasReader;
     this.#isStopped = true;
     this.#endReader({ kind: 'requested' });
     await this.#queue.close();
     // Opening a reader can take longer than a process has for its stop. That reader delivers nothing, and is closed when it opens.
-    if (wasReading) await this.#run;
+    if (hadReader) await this.#run;
   }
 
   rewind(): Promise<void> {
@@ -113,33 +121,35 @@ export class KafkaSubscription implements Subscription {
   }
 
   async #readUntilStopped(): Promise<void> {
-    const { region, topics, watch } = this.#options;
-    let hasFailed = false;
+    const { region, watch } = this.#options;
     while (!this.#isStopped) {
+      const ended = new Promise<ReaderEnd>((resolve) => (this.#endReader = resolve));
+      if (this.#partitions.size === 0) {
+        this.#isReading = undefined;
+        watch?.succeeded(region, 'read');
+        await ended;
+        continue;
+      }
       let open: OpenReader | undefined;
       try {
         await this.#queue.untilRoom(); // the queue may be full of records from earlier readers
-        const ended = new Promise<ReaderEnd>((resolve) => (this.#endReader = resolve));
         const fetched = Promise.withResolvers<undefined>();
         open = await this.#openReader(() => fetched.resolve(undefined));
-        // A cluster that refuses each fetch still lets a reader open. A region without peers fetches nothing.
-        const needsFetch = hasFailed && topics.length > 0;
-        if (!needsFetch || (await Promise.race([ended, fetched.promise])) === undefined) {
-          this.#isReading = true;
-          this.#onFirstRead();
+        // A cluster that refuses each fetch still lets a reader open.
+        if (this.#isReading !== false || (await Promise.race([ended, fetched.promise])) === undefined) {
+          this.#isReading = this.#hasReader = true;
           watch?.succeeded(region, 'read');
-          hasFailed = false;
         }
         const end = await ended;
         if (end.kind === 'failed') throw end.error;
       } catch (cause) {
         this.#log('debug', `cannot read from the cluster: ${messageOf(cause)}`, cause);
         watch?.failed(region, 'read', cause);
-        hasFailed = true;
+        this.#isReading = false;
       }
-      this.#isReading = false;
+      this.#hasReader = false;
       await this.#closeReader(open);
-      if (hasFailed && !this.#isStopped) await pause(limits.reopenMillis);
+      if (this.#isReading === false && !this.#isStopped) await pause(limits.reopenMillis);
     }
   }
 
@@ -155,21 +165,29 @@ export class KafkaSubscription implements Subscription {
   async #openReader(onFetch: () => void): Promise<OpenReader> {
     let isAttached = true;
     const detach = (): void => void (isAttached = false);
-    const { driver, cluster, topics, region, watch } = this.#options;
+    const { cluster, region, topicOf, watch } = this.#options;
+    const origins = new Set(Array.from(this.#partitions.values(), ({ origin }) => origin));
+    const topics = Array.from(origins, (origin) => topicOf(origin));
     const names = topics.map((topic) => topic.name);
+    const partitionOf = (topic: string, shard: number): Partition | undefined =>
+      isAttached ? this.#partitions.get(partitionKey(topic, shard)) : undefined;
     const open = async (): Promise<Reader> => {
+      const driver = await this.#options.driver;
       await ensureTopics(driver, cluster, topics);
-      this.#setOffsets(await driver.offsetRanges(cluster, names));
+      const ranges = await driver.offsetRanges(cluster, names);
+      if (isAttached) this.#setPositions(ranges);
       const reader = await driver.read(cluster, {
         topics: names,
-        nextOffset: (topic, partition) => this.#next.get(partitionKey(topic, partition)) ?? 0n,
-        onRecords: (topic, partition, records, next) => {
-          if (!isAttached) return Promise.resolve();
-          this.#next.set(partitionKey(topic, partition), next);
-          return this.#enqueue(topic, partition, records);
+        nextOffset(topic, shard) {
+          const position = partitionOf(topic, shard)?.position;
+          return position && BigInt(position.next);
         },
-        onEnd: (topic, partition, end) =>
-          void (isAttached && this.#ends.set(partitionKey(topic, partition), end)),
+        onRecords: (topic, shard, records, next) =>
+          this.#enqueue(partitionOf(topic, shard), shard, records, next),
+        onEnd(topic, shard, end) {
+          const partition = partitionOf(topic, shard);
+          if (partition) partition.end = Number(end);
+        },
         onFetch,
         onUnreadable: () => watch?.batchSkipped(region),
         onFailure: (error) => {
@@ -187,48 +205,46 @@ export class KafkaSubscription implements Subscription {
     }
   }
 
-  /** Partitions without an offset start at their end; those with an offset outside of the range, at the earliest record. */
-  #setOffsets(ranges: readonly OffsetRange[]): void {
-    for (const { topic, partition, end } of ranges) this.#ends.set(partitionKey(topic, partition), end);
-    if (this.#isRewinding) {
-      this.#queue.clear();
-      this.#isRewinding = false;
-      for (const { topic, partition, earliest } of ranges)
-        this.#next.set(partitionKey(topic, partition), earliest);
-      return;
-    }
+  /** Begins a search in each partition that is new, or does not have the offset that was to be read next. */
+  #setPositions(ranges: readonly OffsetRange[]): void {
     const incomplete = new Set<string>();
-    for (const { topic, partition, earliest, end } of ranges) {
-      const next = this.#next.get(partitionKey(topic, partition)) ?? this.#startOf(earliest, end);
-      const exists = next >= earliest && next <= end;
-      this.#next.set(partitionKey(topic, partition), exists ? next : earliest);
-      if (!exists) incomplete.add(topic);
+    if (this.#isRewinding) this.#queue.clear();
+    for (const range of ranges) {
+      const partition = this.#partitions.get(partitionKey(range.topic, range.partition));
+      if (!partition) continue;
+      const offsets = { earliest: Number(range.earliest), end: Number(range.end) };
+      partition.end = offsets.end;
+      if (this.#isRewinding) partition.position = new ReadPosition(offsets);
+      if (partition.position?.isWithin(offsets)) continue;
+      if (partition.position) incomplete.add(range.topic);
+      partition.position = new ReadPosition(offsets, partition.rule);
     }
+    this.#isRewinding = false;
     if (incomplete.size === 0) return;
     const cause = 'the topic was created again, or its retention has deleted records';
     const remedy = 'Missing events are fetched from the other regions';
-    this.#log('warn', `reading ${[...incomplete].join(', ')} from the start: ${cause}. ${remedy}`);
+    this.#log('warn', `lost the position in ${[...incomplete].join(', ')}: ${cause}. ${remedy}`);
   }
 
-  /** Where reading begins in a partition without a saved offset. */
-  #startOf(earliest: bigint, end: bigint): bigint {
-    if (!this.#options.isRestored) return end;
-    const start = end - BigInt(restoredRecordsMax);
-    return start > earliest ? start : earliest;
-  }
-
-  #enqueue(topic: string, partition: number, fetched: readonly FetchedRecord[]): Promise<void> {
-    const origin = originOf(topic);
-    if (origin === undefined) return Promise.resolve();
-    return this.#queue.push(
-      fetched.map(({ offset, value, proof }) => ({
-        origin,
-        shard: partition,
-        value,
-        proof,
-        offset: String(offset),
-      })),
-    );
+  async #enqueue(
+    partition: Partition | undefined,
+    shard: number,
+    fetched: readonly FetchedRecord[],
+    next: bigint,
+  ): Promise<void> {
+    if (!partition?.position) return;
+    const { origin, position } = partition;
+    const records = fetched.map(({ offset, value, proof }) => ({
+      origin,
+      shard,
+      value,
+      proof,
+      offset: String(offset),
+    }));
+    const missing = position.advance(records, Number(next));
+    await this.#queue.push(missing);
+    // A search decodes what it skips. Requests are answered between its steps.
+    if (missing.length < records.length) await nextTurn();
   }
 
   #log(level: KafkaLogLine['level'], message: string, cause?: unknown): void {
@@ -238,11 +254,6 @@ export class KafkaSubscription implements Subscription {
 
 function partitionKey(topic: string, partition: number): string {
   return `${topic}/${partition}`;
-}
-
-/** Saved offsets are only hints: an invalid one counts as absent. */
-function parseOffset(text: string): bigint | undefined {
-  return /^\d{1,19}$/.test(text) ? BigInt(text) : undefined;
 }
 
 function pause(millis: number): Promise<void> {

@@ -14,11 +14,6 @@ export function controlTopicOf(system: string | undefined): string {
 /** A few days of heartbeats. Kafka deletes a segment only if this much remains. */
 const controlTopicBytes = 1024 ** 3;
 
-/** The region of an event topic; `undefined` for other topics. */
-export function originOf(topic: string): string | undefined {
-  return /\.events\.([^.]+)$/.exec(topic)?.[1];
-}
-
 export function eventTopicShape(settings: KafkaSettings, origin: string): TopicShape {
   return topicShape(settings, topicOf(origin, settings.system), settings.shards);
 }

@@ -182,14 +182,6 @@ create table atoll.published_offset (
   primary key (shard, cluster)
 ) with (fillfactor = 20);
 
--- Where the consumer of the local Kafka cluster resumes.
-create table atoll.consumer_offset (
-  partition integer not null,
-  topic text collate "C" not null,
-  resume_offset text not null,
-  primary key (topic, partition)
-) with (fillfactor = 20);
-
 -- The entity types under which events were written, per schema version (ADR 0017).
 create table atoll.declared_type (
   schema_version integer not null,

@@ -358,10 +358,6 @@ export class PostgresEventLog implements EventLog {
 
   readonly savePublishedOffsets: EventLog['savePublishedOffsets'] = (published) =>
     mapErrors(offsets.savePublishedOffsets(this.pools.reads, published));
-  readonly saveConsumerOffsets: EventLog['saveConsumerOffsets'] = (consumed) =>
-    mapErrors(offsets.saveConsumerOffsets(this.pools.reads, consumed));
-  readonly consumerOffsets: EventLog['consumerOffsets'] = () =>
-    mapErrors(offsets.consumerOffsets(this.pools.reads));
 
   // Mutation log
 

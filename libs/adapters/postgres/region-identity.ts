@@ -191,7 +191,6 @@ async function takeOverCopy(
     [region, actor, server.systemIdentifier, server.timeline, system],
   );
   await joinAgain(client, actor, {});
-  await client.query('delete from atoll.consumer_offset');
   return { system, region, actor, shards };
 }
 

@@ -249,6 +249,8 @@ export interface JoinProgress {
   readonly waitsFor: readonly string[];
   /** Number of events that the other regions have and this process lacks. */
   readonly missing: number;
+  /** Other processes own shards too, and `missing` does not count those. */
+  readonly isPartial?: boolean;
   /** An event in the database that the other regions do not take any more. It cannot join then. */
   readonly lostEvent: string | undefined;
 }
@@ -315,10 +317,11 @@ const waitsUntil: Readonly<Record<JoinStep, string>> = {
 };
 
 function describeJoin(progress: JoinProgress | undefined): string {
-  const { step, waitsFor = [], missing = 0, lostEvent } = progress ?? {};
+  const { step, waitsFor = [], missing = 0, isPartial, lostEvent } = progress ?? {};
   if (lostEvent !== undefined)
     return `This region cannot join: its database has ${lostEvent}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
-  const joins = `This region joins the others with a new database${missing > 0 ? `: it lacks ${missing} events` : ''}.`;
+  const lacks = `: it lacks ${missing} events${isPartial ? ' in the shards of this process' : ''}`;
+  const joins = `This region joins the others with a new database${missing > 0 ? lacks : ''}.`;
   if (!step) return joins;
   const regions = waitsFor.length > 0 ? `: ${waitsFor.join()}` : '';
   return `${joins} At the step '${step}', it waits until ${waitsUntil[step]}${regions}.`;

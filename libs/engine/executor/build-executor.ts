@@ -35,7 +35,6 @@ export function buildExecutor(
     memory: { cache, bufferedEvents },
     checkpoints,
     knownTypes,
-    consumerOffsets,
     links,
     knowledge,
     onMoved,
@@ -45,7 +44,6 @@ export function buildExecutor(
     readonly memory: ShardMemory;
     readonly checkpoints: Checkpoints;
     readonly knownTypes: TypeLearning;
-    readonly consumerOffsets: { save(): Promise<void> };
     readonly links: LinkDelays;
     readonly knowledge: RegionKnowledge;
     readonly onMoved: () => void;
@@ -99,8 +97,6 @@ export function buildExecutor(
       const leases = ownership.leasesOf(workQueue.owned());
       await executor.stop();
       await commitHealth.stop();
-      // After the last commit, and before the next owner reads them.
-      await consumerOffsets.save();
       await ownership.release(leases);
     },
   };

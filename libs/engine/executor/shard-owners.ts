@@ -47,13 +47,6 @@ export class ShardOwners {
     return this.joinedCount > 0 && this.joinedCount === this.rows.size;
   }
 
-  /** Whether the database joins in place of an earlier one of the region. */
-  isReplacing(region: string): boolean {
-    return [...this.rows.values()].some(
-      ({ actors }) => !actors.isJoined && (actors.successions.get(region)?.replaces.length ?? 0) > 0,
-    );
-  }
-
   /** An owner did not answer, or is none any more: the owners are to be read again soon. */
   refresh(): void {
     this.outdated.notify();

@@ -49,6 +49,17 @@ function stored(seq: number, size: number): StoredEvent {
   return { event, bytes: new Uint8Array(size), hash: `h${seq}` };
 }
 
+it('takes a command into the next batch although a backlog has queued more replays than fit', () => {
+  const workQueue = new WorkQueue(limitsDefault, new ManualClock());
+  workQueue.acquired(createShardState(0, image));
+  for (let id = 0; id < 2_000; id += 1) workQueue.replay(0, { type: 'likes', id: `${id}` });
+  void workQueue.submit(0, command('a'), 1_000);
+  const kinds = workQueue
+    .nextBatch(workQueue.workers[0]!)
+    .flatMap(({ items }) => items.map(({ kind }) => kind));
+  expect([kinds.length, kinds.indexOf('command')]).toEqual([limitsDefault.batchItemsMax, 16]);
+});
+
 describe('limits', () => {
   it('refuses a command with a retryable error when the queue is full', async () => {
     const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 1 }, new ManualClock());

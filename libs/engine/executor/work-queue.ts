@@ -47,6 +47,9 @@ const smallBatchItemsMax = 64;
  */
 const separateBatchesMin = workerCount;
 
+/** Replays and tasks of a shard that a batch takes before its commands. A backlog can queue thousands of replays. */
+const replaysAheadMax = 16;
+
 interface BatchInProgress {
   /** Workers whose shards are in the batch. */
   readonly workers: readonly Worker[];
@@ -319,11 +322,18 @@ export class WorkQueue {
   private take(shards: readonly ShardQueues[]): readonly ShardWork[] {
     const nowMillis = this.clock.monotonicMillis();
     this.batchNumber += 1;
+    const taken = new Map<ShardQueues, number>();
     const { work, commands, waitedMillis } = takeBatch(shards, {
       limits: this.limits,
       nowMillis,
       batchNumber: this.batchNumber,
-      nextLocal: (queues) => this.takeLocal(queues, nowMillis),
+      nextLocal: (queues) => {
+        const count = taken.get(queues) ?? 0;
+        taken.set(queues, count + 1);
+        // Beyond the limit they take turns, so that neither starves.
+        const isCommandDue = count >= replaysAheadMax && count % 2 === 0;
+        return this.takeLocal(queues, nowMillis, isCommandDue);
+      },
       nextEvent: (queues) => this.takeEvent(queues),
     });
     if (commands > 0) this.congestion.recordTaken(commands, waitedMillis / commands, nowMillis);
@@ -344,9 +354,9 @@ export class WorkQueue {
     return event;
   }
 
-  private takeLocal(queues: ShardQueues, nowMillis: number): Work | undefined {
+  private takeLocal(queues: ShardQueues, nowMillis: number, isCommandDue: boolean): Work | undefined {
     for (;;) {
-      const replay = queues.replays.shift();
+      const replay = isCommandDue && queues.commands.length > 0 ? undefined : queues.replays.shift();
       if (replay) {
         this.queuedItems -= 1;
         return replay;

@@ -39,7 +39,7 @@ export function buildLifecycle(
   },
 ) {
   const actorChanges = new ActorChanges(context, { receiver, dependencies });
-  const kafkaBacklog = new KafkaBacklog(context, { consumer, receiver });
+  const kafkaBacklog = new KafkaBacklog(context, { receiver });
   const successions = new Successions(context, { actorChanges, kafkaBacklog, peerTracker });
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const joining = new Joining(context, {
@@ -53,7 +53,10 @@ export function buildLifecycle(
     memberships,
     leaders,
     peerTracker,
-    onJoined: () => expiry.acquired(),
+    onJoined(shard) {
+      consumer.joined(shard);
+      expiry.acquired();
+    },
   });
   const removals = new Removals(context, { workQueue, antiEntropy, shardRemovals, requests });
   const runnable: Runnable = {

@@ -44,7 +44,7 @@ export interface JoiningParts {
   readonly leaders: Pick<LeaderTracker, 'ackOf' | 'learnDecided'>;
   readonly peerTracker: Pick<PeerTracker, 'lastHeartbeatMillisAgo'>;
   /** A shard has joined. */
-  readonly onJoined: () => void;
+  readonly onJoined: (shard: number) => void;
 }
 
 /** One pass through the steps. */
@@ -110,7 +110,8 @@ export class Joining {
     const [lostEvent] = shards.flatMap((state) =>
       storedLostEvents(state).map((dot) => formatDot(dot, state.shard)),
     );
-    return { step, waitsFor: [...new Set(regions)].sort(), missing: this.missing, lostEvent };
+    const isPartial = this.parts.workQueue.ownedCount < this.context.identity.shards;
+    return { step, waitsFor: [...new Set(regions)].sort(), missing: this.missing, isPartial, lostEvent };
   }
 
   /** Number of events that the other regions have and this process lacks, in its own shards. */
@@ -141,7 +142,7 @@ export class Joining {
     }
     if (!serves(state.joinState)) return;
     telemetry.log('info', 'a shard has joined with a new database', { shard: state.shard });
-    this.parts.onJoined();
+    this.parts.onJoined(state.shard);
     this.parts.owners.refresh();
   }
 

@@ -1,13 +1,11 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { receives } from '@atoll/core/lifecycle/join-state.js';
 import type { Succession } from '@atoll/core/lifecycle/shard-actors.js';
-import type { Consumer } from '../replication/consumer.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 
 export interface KafkaBacklogParts {
-  readonly consumer: Pick<Consumer, 'isBehind'>;
   readonly receiver: Pick<Receiver, 'hasBuffered'>;
 }
 
@@ -68,13 +66,14 @@ export class KafkaBacklog {
 
   private isRead({ shard, joinState }: ShardState, reading: Reading): boolean {
     const { clock, transport } = this.context;
-    const { consumer, receiver } = this.parts;
+    const { receiver } = this.parts;
     const now = clock.monotonicMillis();
     if (!transport.isConnected()) return now - reading.connectedMillis >= kafkaMillisMax;
     reading.connectedMillis = now;
     if (now - reading.sinceMillis < kafkaMillisMin || !receives(joinState)) return false;
     // Under load new records arrive all the time, so it is enough that each topic was read to its end once.
-    for (const origin of reading.unread) if (!consumer.isBehind(origin, shard)) reading.unread.delete(origin);
+    for (const origin of reading.unread)
+      if (!transport.isBehind(origin, shard)) reading.unread.delete(origin);
     if (reading.unread.size > 0) return false;
     // They wait until the policies of their region are compared.
     return !receiver.hasBuffered(shard);

@@ -476,13 +476,6 @@ export interface EventLog extends EntityIndexes {
   savePublishedOffsets(
     marks: readonly { readonly shard: number; readonly cluster: string; readonly seq: number }[],
   ): Promise<void>;
-  /** May lag behind: an offset that is too low only causes records to be read twice. */
-  saveConsumerOffsets(
-    positions: readonly { readonly topic: string; readonly partition: number; readonly offset: string }[],
-  ): Promise<void>;
-  consumerOffsets(): Promise<
-    readonly { readonly topic: string; readonly partition: number; readonly offset: string }[]
-  >;
 
   /**
    * Deletes mutation records created at or before the horizon whose events are stable, and raises the stored

@@ -204,7 +204,7 @@ export const timingDefault = {
   retryMillis: 50,
   /** Longest delay between retries. */
   retryMillisMax: 1_000,
-  /** Interval at which published offsets and consumer offsets are saved. */
+  /** Interval at which published offsets are saved. */
   offsetsSaveMillis: 1_000,
   /** Interval at which the cursors of shards owned by other processes are read while a request waits for them. */
   cursorPollMillis: 20,

@@ -17,7 +17,7 @@ export interface IncomingRecord {
   readonly shard: number;
   readonly value: Uint8Array;
   readonly proof: Uint8Array | undefined;
-  /** Consumer offset, opaque to the engine. */
+  /** Its place in the partition, opaque to the engine. */
   readonly offset: string;
 }
 
@@ -29,9 +29,25 @@ export class TransportUnavailable extends Error {
   override readonly name = 'TransportUnavailable';
 }
 
+export interface Subscriber {
+  /** Awaited before more is fetched than a bounded buffer holds. */
+  readonly deliver: (records: readonly IncomingRecord[]) => Promise<void>;
+  /** Whether the subscriber lacks something of the record. It decides where the reading of a partition begins. */
+  readonly isMissing: (record: IncomingRecord) => boolean;
+}
+
 export interface Subscription {
+  /**
+   * Reads a partition from its first missing record on, see `ReadPosition`. The search is repeated if the cluster loses the
+   * position.
+   *
+   * @param origin the region of the topic
+   */
+  add(origin: string, shard: number, overlapRecords: number): void;
+  /** Records that are fetched already may still be delivered. */
+  remove(origin: string, shard: number): void;
   stop(): Promise<void>;
-  /** Delivers all topics again from their first record. */
+  /** Delivers all its partitions again from their first record. */
   rewind(): Promise<void>;
 }
 
@@ -48,18 +64,8 @@ export interface Transport {
    */
   publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void>;
 
-  /**
-   * Reads the topics of all other regions from the local cluster, from the given offsets or else from the
-   * end. Awaits `deliver` before it fetches more than a bounded buffer holds. Reconnects by itself.
-   *
-   * @param isRestored the offsets are those of a restored database, which may lack what no region stores any more. Reading starts
-   *   `restoredRecords` earlier, and without an offset with the last `restoredRecordsMax`. The topic of this region is read, too
-   */
-  subscribe(
-    positions: readonly { readonly topic: string; readonly partition: number; readonly offset: string }[],
-    deliver: (records: readonly IncomingRecord[]) => Promise<void>,
-    isRestored?: boolean,
-  ): Promise<Subscription>;
+  /** Reads the partitions of the local cluster that are added to the subscription. Reconnects by itself. */
+  subscribe(subscriber: Subscriber): Subscription;
 
   /**
    * Writes a message for external consumers to the control topic of the local cluster, with the signature of this region.
@@ -84,16 +90,11 @@ export interface Transport {
 
   /**
    * True if the local cluster is known to hold records of this region and shard that `deliver` has not
-   * received. Based on the last fetch, so it may be out of date; true before `subscribe`.
+   * received. Based on the last fetch, so it may be out of date. True before `subscribe` and while the end of the partition is
+   * unknown; false for a partition that is not read.
    */
   isBehind(origin: string, shard: number): boolean;
 }
-
-/** Offsets are saved without waiting for the commit of the records. More than a process has in its queues. */
-export const restoredRecords = 10_000;
-
-/** What is read of a partition without a saved offset. Earlier events come from the regions that store them. */
-export const restoredRecordsMax = 100_000;
 
 /** The beginning of the names of all topics and consumer groups of a system. Names of systems and regions have no dots. */
 export function kafkaPrefixOf(system = defaultSystem): string {

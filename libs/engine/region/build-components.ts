@@ -219,7 +219,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
       memory,
       checkpoints: history.checkpoints,
       knownTypes: declarations.knownTypes,
-      consumerOffsets: replication.consumerOffsets,
       links,
       knowledge,
       onMoved() {

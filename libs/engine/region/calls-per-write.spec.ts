@@ -87,7 +87,7 @@ it('a single write costs each other region one commit', async () => {
   await world.clock.advance(1_000);
   const [, ...others] = calls.takeAll();
   for (const other of others) {
-    expect(other).toMatchObject({ 'log.commit': 1, 'log.saveConsumerOffsets': 1 });
+    expect(other).toMatchObject({ 'log.commit': 1 });
     expect(other).not.toHaveProperty('transport.publish');
     expect(other).not.toHaveProperty('log.prepare');
   }

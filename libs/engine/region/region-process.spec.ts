@@ -3,7 +3,7 @@ import { multiValue } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { LogUnavailable } from '../ports/event-log.js';
 import { sleep } from '../ports/clock.js';
-import { ConsumerOffsets } from '../replication/consumer-offsets.js';
+import { CommitHealth } from '../executor/commit-health.js';
 
 const wait = { maxWaitMillis: 5_000 };
 
@@ -104,7 +104,7 @@ describe('a process that stops', () => {
   it('releases the leases of its shards, although its database is slow', async () => {
     const world = await MemoryWorld.started({ regions: ['us', 'eu'], shards: 4 });
     await world.clock.advance(2_000);
-    vi.spyOn(ConsumerOffsets.prototype, 'save').mockImplementation(() => sleep(world.clock, 800));
+    vi.spyOn(CommitHealth.prototype, 'stop').mockImplementation(() => sleep(world.clock, 800));
     await world.run(world.region('us').stop());
     const leases = world.databases.get('us')!.shards.map(({ leaseUntilMillis }) => leaseUntilMillis);
     expect(leases).toEqual([-Infinity, -Infinity, -Infinity, -Infinity]);

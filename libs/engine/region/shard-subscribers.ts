@@ -32,7 +32,7 @@ export interface ShardSubscribersParts {
   readonly outdatedEntities: OutdatedEntities;
   readonly bufferedEvents: BufferedEvents;
   readonly receiver: Receiver;
-  readonly consumer: Pick<Consumer, 'acquired'>;
+  readonly consumer: Pick<Consumer, 'acquired' | 'lost'>;
   readonly publisher: Publisher;
   readonly missing: MissingRanges;
   readonly peerTracker: PeerTracker;
@@ -94,6 +94,7 @@ export class ShardSubscribers implements ShardListener {
     this.parts.bufferedEvents.lost(shard);
     this.parts.publisher.lost(shard);
     this.parts.followedEvents.lost(shard);
+    this.parts.consumer.lost(shard);
     this.parts.receiver.lost(shard);
     this.parts.missing.lost(shard);
     this.parts.peerTracker.lost(shard);

@@ -62,7 +62,7 @@ export class AcceptedActors {
     await this.reviews?.stop();
   }
 
-  private isAccepted(state: ShardState, actor: Actor): boolean {
+  isAccepted(state: ShardState, actor: Actor): boolean {
     if (state.cursors.has(actor)) return true;
     const reports = [...(this.reports.get(state)?.values() ?? [])];
     return mayBeAccepted(state, this.context.identity.actor, reports, actor);

@@ -6,7 +6,6 @@ import type { Runnable } from '../runtime/runnable.js';
 import { AcceptedActors } from './accepted-actors.js';
 import { AckTracker } from './acks.js';
 import { Consumer } from './consumer.js';
-import { ConsumerOffsets } from './consumer-offsets.js';
 import { MissingRanges } from './missing-ranges.js';
 import { OriginProofs } from './origin-proofs.js';
 import { PeerTracker } from './peer-tracker.js';
@@ -31,8 +30,7 @@ export function buildReplication(
   const missing = new MissingRanges({ limits, isReporting });
   const acceptedActors = new AcceptedActors(context, { workQueue });
   const receiver = new Receiver(context, { proofs, acceptedActors, workQueue, missing, policies });
-  const consumerOffsets = new ConsumerOffsets(context);
-  const consumer = new Consumer(context, { receiver, consumerOffsets, owners });
+  const consumer = new Consumer(context, { receiver, workQueue });
   const consuming: Runnable = {
     start: () => consumer.start(),
     async stop() {
@@ -48,7 +46,6 @@ export function buildReplication(
     missing,
     acceptedActors,
     receiver,
-    consumerOffsets,
     consumer,
     consuming,
     publisher: new Publisher(context, { proofs, peerTracker }),

@@ -8,7 +8,7 @@ import { belongsToShard } from '@atoll/core/consensus/records.js';
 import { isLost, isReplaced, takesFromKafka, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { receives, serves } from '@atoll/core/lifecycle/join-state.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { ShardState } from '../shard/shard-state.js';
+import { isReplacing, type ShardState } from '../shard/shard-state.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { IncomingRecord } from '../ports/transport.js';
 import type { AcceptedActors } from './accepted-actors.js';
@@ -20,7 +20,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface ReceiverParts {
   readonly proofs: Pick<OriginProofs, 'isProven' | 'isOfThisSystem'>;
-  readonly acceptedActors: Pick<AcceptedActors, 'admit'>;
+  readonly acceptedActors: Pick<AcceptedActors, 'admit' | 'isAccepted'>;
   readonly workQueue: WorkQueue;
   readonly missing: MissingRanges;
   readonly policies: ComparedPolicies;
@@ -79,7 +79,7 @@ export class Receiver {
     const { workQueue } = this.parts;
     for (const record of records) {
       const state = workQueue.stateOf(record.shard);
-      // The process that owns the shard receives the record, too.
+      // The shard was released after the record was fetched.
       if (!state) continue;
       while (!receives(state.joinState) && workQueue.stateOf(record.shard) === state) {
         if (!workQueue.isReceiving) return;
@@ -99,6 +99,25 @@ export class Receiver {
     }
     telemetry.gauge('reorder_buffer_bytes', this.reorderBuffer.bytes);
     await workQueue.untilRoom();
+  }
+
+  /**
+   * Whether the shard lacks the last event of a record. The record is not authenticated: the answer only says where reading begins.
+   * A database that replaces an earlier one does not know yet whose events count, and reads whatever it does not store.
+   */
+  isMissing({ shard, value }: IncomingRecord): boolean {
+    const { hashing, identity } = this.context;
+    const state = this.parts.workQueue.stateOf(shard);
+    if (!state) return false;
+    const bytes = unpackEvents(value)?.at(-1) ?? value;
+    const event = decodeStoredEvent(hashing.fromUtf8(bytes) ?? '');
+    if (event && this.isRedelivered({ event, bytes, hash: hashing.sha256Hex(bytes) })) return false;
+    if (isReplacing(state, identity.region)) return true;
+    return (
+      event !== undefined &&
+      takesFromKafka(state.actors, identity.region, event.dot) &&
+      this.parts.acceptedActors.isAccepted(state, event.dot.actor)
+    );
   }
 
   /**

@@ -111,6 +111,11 @@ export function noteJoinFact(shard: ShardState, fact: JoinFact): JoinAction {
   return action;
 }
 
+/** Whether the shard's database joins in place of an earlier one of its region (PROTOCOL §9). */
+export function isReplacing({ actors }: ShardState, region: string): boolean {
+  return !actors.isJoined && (actors.successions.get(region)?.replaces.length ?? 0) > 0;
+}
+
 export function storedVector(shard: ShardState): VersionVector {
   return vectorOf(shard, 'stored');
 }

@@ -37,7 +37,7 @@ export const applyBenchmark: Benchmark = {
     const [nearSettings, farSettings] = await regionSettings(context, [nearServers, farServers]);
     const [fromUrl, toUrl] = [nearSettings.postgresUrl, farSettings.postgresUrl];
     context.progress('warming up');
-    // The far region sets the offsets from which it will resume, and stops.
+    // The far region joins, and stops.
     const near = await withCleanUp(context, async (inner) => {
       const [writer, far] = await Promise.all([
         startRegion(context, nearSettings),

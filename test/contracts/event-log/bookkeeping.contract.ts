@@ -189,22 +189,6 @@ export function bookkeepingContract(opened: Opened): void {
     expect((await log.loadShard(2)).publishedOffsets).toEqual(new Map());
   });
 
-  test('stores a consumer offset per topic and partition', async () => {
-    const { log } = opened();
-    expect(await log.consumerOffsets()).toEqual([]);
-    await log.saveConsumerOffsets([
-      { topic: 'b', partition: 10, offset: '12345678901234567890' },
-      { topic: 'b', partition: 9, offset: '1' },
-      { topic: 'a', partition: 11, offset: '-1' },
-    ]);
-    await log.saveConsumerOffsets([{ topic: 'b', partition: 9, offset: '2' }]);
-    expect(await log.consumerOffsets()).toEqual([
-      { topic: 'a', partition: 11, offset: '-1' },
-      { topic: 'b', partition: 9, offset: '2' },
-      { topic: 'b', partition: 10, offset: '12345678901234567890' },
-    ]);
-  });
-
   test('drops only mutations that are both old and stable, and stores the horizon', async () => {
     const { log, other } = opened();
     const writer = await Writer.of(log);

@@ -2,12 +2,9 @@ import { readdirSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { Kafka, logLevel, Partitioners, type KafkaMessage } from 'kafkajs';
 import '@atoll/adapters/kafka/kafkajs/patch-idle-timer.js';
-import pg from 'pg';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
-import { timingDefault } from '@atoll/engine/ports/limits.js';
 import { topicOf } from '@atoll/engine/ports/transport.js';
 import type { FaultHarness } from './fault-harness.js';
-import { until } from '../until.js';
 
 /** Client of a region's Kafka cluster. */
 export function clusterOf({ stack }: FaultHarness, region: string): Kafka {
@@ -90,43 +87,6 @@ export async function republishTopic(
   }
   await producer.disconnect();
   return records.flatMap(({ message }) => unpackEvents(message.value ?? new Uint8Array()) ?? []).length;
-}
-
-const otherConnections = `
-  select pid from pg_stat_activity
-  where datname = current_database() and pid <> pg_backend_pid() and backend_type = 'client backend'`;
-
-const leasedShards = `
-  select 1 from atoll.shard_owner where lease_until > clock_timestamp()
-  union all
-  select 1 from atoll.process where last_seen > clock_timestamp() - make_interval(secs => $1::float8 / 1000)`;
-
-/** Makes a stopped region consume every topic again from a time. */
-export async function resetConsumerOffsets(
-  harness: FaultHarness,
-  region: string,
-  sinceMillis: number,
-): Promise<void> {
-  const client = new pg.Client({ connectionString: harness.databaseUrl(region) });
-  await client.connect();
-  try {
-    // Postgres still executes the last statements of the killed service. They could overwrite the offsets.
-    await until(async () => (await client.query(otherConnections)).rowCount === 0);
-    // A process skips records of shards that it does not own yet. So the old leases must end before the region starts.
-    const leased = [timingDefault.leaseMillis];
-    await until(async () => (await client.query(leasedShards, leased)).rowCount === 0);
-    for (const origin of harness.regions.filter((other) => other !== region)) {
-      const ranges = await rangesSince(clusterOf(harness, region), topicOf(origin), sinceMillis);
-      await client.query(
-        `insert into atoll.consumer_offset (topic, partition, resume_offset)
-         select $1, * from unnest($2::int[], $3::text[])
-         on conflict (topic, partition) do update set resume_offset = excluded.resume_offset`,
-        [topicOf(origin), ranges.map(({ partition }) => partition), ranges.map(({ offset }) => offset)],
-      );
-    }
-  } finally {
-    await client.end();
-  }
 }
 
 /** The log segment of a partition in the broker's data directory. */

@@ -7,7 +7,7 @@ import { sized } from '../../scenario-size.js';
 import { until } from '../until.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 import { expectEachWriteOnce, startRetailLoad } from './retail-clients.js';
-import { partitionFile, republishTopic, resetConsumerOffsets } from './topic-tools.js';
+import { partitionFile, republishTopic } from './topic-tools.js';
 
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'];
@@ -29,13 +29,15 @@ async function waitFor(condition: () => Promise<boolean>): Promise<void> {
   await until(condition, { millisMax: minute, diagnosis: () => harness.diagnosis() });
 }
 
-async function redeliverAll(region: string, sinceMillis: number): Promise<void> {
+async function killAndStart(region: string): Promise<void> {
   await waitFor(async () => (await harness.counter(region, 'events_received_total')) > 100);
-  const received = await harness.counter(region, 'events_received_total');
   await harness.kill(region);
-  await resetConsumerOffsets(harness, region, sinceMillis);
   await harness.start(region);
-  await waitFor(async () => (await harness.counter(region, 'events_redelivered_total')) >= received);
+  // Records are repeated only to a process that reads already: it would otherwise begin after them.
+  const fromKafka = async (): Promise<number> =>
+    (await harness.counter(region, 'events_received_total')) -
+    (await harness.counter(region, 'events_fetched_total'));
+  await waitFor(async () => (await fromKafka()) > 100);
 }
 
 /** The number of events in a topic depends on the speed of the machine. It can even be 0 shortly after a start. */
@@ -50,13 +52,13 @@ async function repeatRecords(topic: (typeof pairs)[number], sinceMillis: number)
 }
 
 it(
-  'loses nothing and applies nothing twice when topics are redelivered, records repeated and links cut in one direction',
+  'loses nothing and applies nothing twice when a region is killed, records are repeated and links cut in one direction',
   async () => {
     const sinceMillis = Date.now();
     const load = await startRetailLoad(harness, { perSecond, clientsPerRegion: 6 });
     try {
       await load.untilSucceeded(300);
-      await redeliverAll('eu', sinceMillis);
+      await killAndStart('eu');
       for (const topic of republished) await repeatRecords(topic, sinceMillis);
       await cutBetween(harness.stack, 'us', 'eu', true);
       await load.untilSucceeded(commandsDuringCut);

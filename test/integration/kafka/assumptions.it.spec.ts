@@ -107,10 +107,10 @@ function record(name: string, shard = 0, bytes = name.length): OutgoingRecord {
   return { shard, key: name, value, proof: Buffer.from(`proof of ${name}`) };
 }
 
-async function readOwnTopic(transport: KafkaTransport, system: string): Promise<Receiver> {
+function readOwnTopic(transport: KafkaTransport): Receiver {
   const receiver = new Receiver();
-  const offsets = [0, 1].map((partition) => ({ topic: topicOf('us', system), partition, offset: '0' }));
-  await transport.subscribe(offsets, receiver.deliver);
+  const subscription = transport.subscribe(receiver);
+  for (const shard of [0, 1]) subscription.add('us', shard, 1);
   return receiver;
 }
 
@@ -279,14 +279,14 @@ describe.concurrent('Kafka', () => {
     });
 
     it(`that does not let ${driver} read is reported once, and read as soon as it does`, async (context) => {
-      const settings = newSystem({ ...withLogin(), driver, readsOwnTopic: true });
+      const settings = newSystem({ ...withLogin(), driver });
       const prefix = kafkaPrefixOf(settings.system);
       await broker.allow('GROUP', prefix, ['READ']);
       await broker.allow('TOPIC', prefix, ['CREATE', 'WRITE', 'DESCRIBE_CONFIGS']);
       await expectProblems(settings, /lacks rights: Read on/);
       const { transport, publish, reports, logged } = await open(context, settings);
       await eventually(() => publish(record('a')));
-      const receiver = await readOwnTopic(transport, settings.system);
+      const receiver = readOwnTopic(transport);
       await reports(/^error: the account lacks rights: Read on .*events\.us, .*control/);
       await eventually(() => expect(transport.isConnected()).toBe(false));
       await broker.allow('TOPIC', prefix, ['READ']);
@@ -297,7 +297,7 @@ describe.concurrent('Kafka', () => {
     });
 
     it(`takes the other records of ${driver} if one is too large, also where its settings cannot be read`, async (context) => {
-      const settings = newSystem({ ...withLogin(), driver, readsOwnTopic: true });
+      const settings = newSystem({ ...withLogin(), driver });
       await createTopic(topicOf('us', settings.system), {});
       await broker.allow('GROUP', kafkaPrefixOf(settings.system), ['READ']);
       await broker.allow('TOPIC', kafkaPrefixOf(settings.system), ['CREATE', 'READ', 'WRITE']);
@@ -306,7 +306,7 @@ describe.concurrent('Kafka', () => {
       await eventually(() =>
         publish(record('a'), record('large', 1, 2_000_000), record('b'), record('c', 1)),
       );
-      const receiver = await readOwnTopic(transport, settings.system);
+      const receiver = readOwnTopic(transport);
       await eventually(() =>
         expect([0, 1].map((shard) => receiver.distinctValues('us', shard))).toEqual([['a', 'b'], ['c']]),
       );
@@ -315,7 +315,7 @@ describe.concurrent('Kafka', () => {
 
     it(`with each compression.type is read by ${driver}`, async (context) => {
       for (const compression of ['gzip', 'snappy', 'lz4', 'zstd']) {
-        const settings = newSystem({ driver, readsOwnTopic: true });
+        const settings = newSystem({ driver });
         await createTopic(topicOf('us', settings.system), {
           ...largeEnough,
           'compression.type': compression,
@@ -324,7 +324,7 @@ describe.concurrent('Kafka', () => {
         const { transport, publish } = await open(context, settings);
         const records = [record('large', 0, 3 * 1024 * 1024), record('a'), record('b')];
         await eventually(() => publish(...records));
-        const receiver = await readOwnTopic(transport, settings.system);
+        const receiver = readOwnTopic(transport);
         await eventually(() => expect(receiver.distinctValues('us', 0)).toEqual(['large', 'a', 'b']));
         for (const { value, proof } of records)
           expect(

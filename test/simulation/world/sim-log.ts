@@ -138,9 +138,6 @@ export class SimLog implements EventLog {
   readonly conflict: EventLog['conflict'] = (...args) => this.call(() => this.inner.conflict(...args));
   readonly savePublishedOffsets: EventLog['savePublishedOffsets'] = (...args) =>
     this.call(() => this.inner.savePublishedOffsets(...args));
-  readonly saveConsumerOffsets: EventLog['saveConsumerOffsets'] = (...args) =>
-    this.call(() => this.inner.saveConsumerOffsets(...args));
-  readonly consumerOffsets: EventLog['consumerOffsets'] = () => this.call(() => this.inner.consumerOffsets());
   readonly dropMutations: EventLog['dropMutations'] = (...args) =>
     this.call(() => this.inner.dropMutations(...args));
   readonly mutationHorizonMillis: EventLog['mutationHorizonMillis'] = () =>

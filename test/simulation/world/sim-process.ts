@@ -4,7 +4,7 @@ import { sleep } from '@atoll/engine/ports/clock.js';
 import { limitsDefault, type Limits, type Timing } from '@atoll/engine/ports/limits.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
-import type { IncomingRecord, Subscription, Transport } from '@atoll/engine/ports/transport.js';
+import type { IncomingRecord, Subscriber, Subscription, Transport } from '@atoll/engine/ports/transport.js';
 import { decodeNotification, decodeRequest, decodeResponse } from '@atoll/engine/protocol/messages.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
@@ -28,16 +28,12 @@ class SimTransport implements Transport {
     return this.life.whenActive(this.inner.publish(...request));
   }
 
-  subscribe(
-    positions: Parameters<Transport['subscribe']>[0],
-    deliver: (records: readonly IncomingRecord[]) => Promise<void>,
-    isRestored?: boolean,
-  ): Promise<Subscription> {
+  subscribe({ deliver, isMissing }: Subscriber): Subscription {
     const whenAlive = (records: readonly IncomingRecord[]): Promise<void> =>
       new Promise((resolve, reject) => {
         this.life.runWhenActive(() => void deliver(records).then(resolve, reject));
       });
-    return this.life.whenActive(this.inner.subscribe(positions, whenAlive, isRestored));
+    return this.inner.subscribe({ deliver: whenAlive, isMissing });
   }
 
   writeControlRecord(...message: Parameters<Transport['writeControlRecord']>): Promise<void> {

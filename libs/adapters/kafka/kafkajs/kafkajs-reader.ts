@@ -23,9 +23,7 @@ export async function readWithKafkajs(consumer: Consumer, options: ReaderOptions
     consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
       // kafkajs emits this event synchronously, before the first fetch.
       for (const [topic, partitions] of Object.entries(payload.memberAssignment)) {
-        for (const partition of partitions as readonly number[]) {
-          consumer.seek({ topic, partition, offset: String(options.nextOffset(topic, partition)) });
-        }
+        for (const partition of partitions as readonly number[]) moveTo(consumer, options, topic, partition);
       }
       resolve();
     });
@@ -40,7 +38,8 @@ export async function readWithKafkajs(consumer: Consumer, options: ReaderOptions
     await consumer.subscribe({ topics: [...options.topics], fromBeginning: true });
     await consumer.run({
       autoCommit: false,
-      eachBatch: (payload) => (isClosed ? Promise.resolve() : processBatch(payload, options, closing)),
+      eachBatch: (payload) =>
+        isClosed ? Promise.resolve() : processBatch(consumer, payload, options, closing),
     });
     await joined;
   } catch (error) {
@@ -50,7 +49,15 @@ export async function readWithKafkajs(consumer: Consumer, options: ReaderOptions
   return { close };
 }
 
+/** The group has all partitions. Those that the subscription does not read are paused. */
+function moveTo(consumer: Consumer, options: ReaderOptions, topic: string, partition: number): void {
+  const offset = options.nextOffset(topic, partition);
+  if (offset === undefined) consumer.pause([{ topic, partitions: [partition] }]);
+  else consumer.seek({ topic, partition, offset: String(offset) });
+}
+
 async function processBatch(
+  consumer: Consumer,
   payload: EachBatchPayload,
   options: ReaderOptions,
   closing: Promise<void>,
@@ -69,6 +76,7 @@ async function processBatch(
     clearTimeout(timer);
     if (isWaiting) await payload.heartbeat();
   }
+  if (options.nextOffset(topic, partition) !== next) moveTo(consumer, options, topic, partition);
 }
 
 function fetchedRecord(message: KafkaMessage): FetchedRecord {

@@ -9,13 +9,11 @@ type FetchTopics = Parameters<Consumer['fetch']>[0]['topics'];
 /** Attribute of a batch with transaction markers, which has no records of clients. */
 const controlBatchAttribute = 0b10_0000;
 
-/** A partition, its leader and the next offset to fetch. */
-interface PartitionCursor {
+interface Partition {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
   readonly leader: number;
-  next: bigint;
 }
 
 /**
@@ -29,22 +27,28 @@ export async function readWithPlatformatic(consumer: Consumer, options: ReaderOp
     await consumer.close(true);
   };
 
-  let cursors: readonly PartitionCursor[];
+  let partitions: readonly Partition[];
   try {
     consumer.topics.trackAll(...options.topics);
-    cursors = await cursorsOf(consumer, options);
+    partitions = await partitionsOf(consumer, options);
   } catch (error) {
     close().catch(() => undefined);
     throw error;
   }
 
   const readFrom = async (node: number): Promise<void> => {
-    const led = cursors.filter((cursor) => cursor.leader === node);
+    const led = new Map(
+      partitions
+        .filter(({ leader }) => leader === node)
+        .map((one) => [keyOf(one.topicId, one.partition), one]),
+    );
     // The first response comes at once, and shows that the broker allows the fetch.
     for (let waitMillis = 0; !isClosed; waitMillis = limits.fetchWaitMillis) {
+      const topics = fetchTopicsOf(led.values(), options);
+      if (topics.length === 0) return;
       const response = await consumer.fetch({
         node,
-        topics: fetchTopicsOf(led),
+        topics,
         minBytes: 1,
         maxWaitTime: waitMillis,
         maxBytes: limits.fetchBytesMax,
@@ -53,7 +57,7 @@ export async function readWithPlatformatic(consumer: Consumer, options: ReaderOp
       if (!isClosed) await processResponse(response, led, options);
     }
   };
-  for (const node of new Set(cursors.map((cursor) => cursor.leader))) {
+  for (const node of new Set(partitions.map(({ leader }) => leader))) {
     readFrom(node).catch((error: unknown) => {
       if (!isClosed) options.onFailure(error);
     });
@@ -61,49 +65,62 @@ export async function readWithPlatformatic(consumer: Consumer, options: ReaderOp
   return { close };
 }
 
-async function cursorsOf(consumer: Consumer, options: ReaderOptions): Promise<PartitionCursor[]> {
+/** Sorted by shard: the events of one shard depend on each other, so its partitions are read together. */
+async function partitionsOf(consumer: Consumer, options: ReaderOptions): Promise<Partition[]> {
   const metadata = await consumer.metadata({ topics: [...options.topics], forceUpdate: true });
-  return options.topics.flatMap((topic) => {
+  const partitions = options.topics.flatMap((topic) => {
     const found = metadata.topics.get(topic);
     if (found === undefined) throw new Error(`topic ${topic} does not exist`);
-    return found.partitions.map(({ leader }, partition) => {
+    return found.partitions.flatMap(({ leader }, partition) => {
+      if (options.nextOffset(topic, partition) === undefined) return [];
       if (leader < 0) throw new Error(`${topic}/${partition} has no leader`);
-      return { topic, topicId: found.id, partition, leader, next: options.nextOffset(topic, partition) };
+      return [{ topic, topicId: found.id, partition, leader }];
     });
   });
+  return partitions.sort((a, b) => a.partition - b.partition);
 }
 
-function fetchTopicsOf(cursors: readonly PartitionCursor[]): FetchTopics {
-  const topics = new Map<string, FetchTopics[number]>();
-  for (const cursor of cursors) {
-    const topic = topics.get(cursor.topicId) ?? { topicId: cursor.topicId, partitions: [] };
-    topics.set(cursor.topicId, topic);
-    topic.partitions.push({
-      partition: cursor.partition,
-      fetchOffset: cursor.next,
+function keyOf(topicId: string, partition: number): string {
+  return `${topicId}/${partition}`;
+}
+
+/** Keeps the order, in which the broker fills its response. So a topic can occur several times. */
+function fetchTopicsOf(partitions: Iterable<Partition>, options: ReaderOptions): FetchTopics {
+  const topics: FetchTopics = [];
+  for (const { topic, topicId, partition } of partitions) {
+    const fetchOffset = options.nextOffset(topic, partition);
+    if (fetchOffset === undefined) continue;
+    if (topics.at(-1)?.topicId !== topicId) topics.push({ topicId, partitions: [] });
+    topics.at(-1)?.partitions.push({
+      partition,
+      fetchOffset,
       partitionMaxBytes: limits.fetchPartitionBytesMax,
       currentLeaderEpoch: -1,
       lastFetchedEpoch: -1,
     });
   }
-  return [...topics.values()];
+  return topics;
 }
 
+/** Moves each partition with records to the end of `led`. Otherwise the backlog of the first ones would fill every response. */
 async function processResponse(
   response: FetchResponse,
-  cursors: readonly PartitionCursor[],
+  led: Map<string, Partition>,
   options: ReaderOptions,
 ): Promise<void> {
   for (const { topicId, partitions } of response.responses) {
-    for (const { partitionIndex, highWatermark, records } of partitions) {
-      const cursor = cursors.find((one) => one.topicId === topicId && one.partition === partitionIndex);
-      if (cursor === undefined) continue;
-      options.onEnd(cursor.topic, cursor.partition, highWatermark);
+    for (const { partitionIndex: partition, highWatermark, records } of partitions) {
+      const key = keyOf(topicId, partition);
+      const found = led.get(key);
+      const from = found && options.nextOffset(found.topic, partition);
+      if (found === undefined || from === undefined) continue;
+      options.onEnd(found.topic, partition, highWatermark);
       const last = records?.at(-1);
       if (!records || !last) continue;
-      const fetched = recordsOf(records, cursor.next);
-      cursor.next = last.firstOffset + BigInt(last.lastOffsetDelta) + 1n;
-      await options.onRecords(cursor.topic, cursor.partition, fetched, cursor.next);
+      led.delete(key);
+      led.set(key, found);
+      const next = last.firstOffset + BigInt(last.lastOffsetDelta) + 1n;
+      await options.onRecords(found.topic, partition, recordsOf(records, from), next);
     }
   }
 }

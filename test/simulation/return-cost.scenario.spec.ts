@@ -1,0 +1,61 @@
+import { expect, it } from 'vitest';
+import type { CounterName } from '@atoll/engine/ports/telemetry.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { sized } from '../scenario-size.js';
+
+const regions = ['us', 'eu'];
+const logged = sized({ short: 4_000, full: 100_000 });
+const lacked = sized({ short: 200, full: 1_000 });
+const perRound = 100;
+
+/** The regions write in turns. */
+async function write(world: MemoryWorld, events: number, writers = regions): Promise<void> {
+  for (let round = 0; round < events / perRound; round += 1) {
+    const region = world.region(writers[round % writers.length] ?? '');
+    const submit = (_: unknown, id: number) =>
+      region.submit(world.incrementCommand('likes', `${id}`, 1), { maxWaitMillis: 5_000 });
+    await world.run(Promise.all(Array.from({ length: perRound }, submit)));
+    await world.clock.advance(30);
+  }
+}
+
+async function withLog(events: number, more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
+  const world = await MemoryWorld.started({ regions, ...more });
+  await world.clock.advance(3_000);
+  await write(world, events);
+  await world.converged();
+  return world;
+}
+
+const countIn = (world: MemoryWorld, process: string, name: CounterName): number =>
+  world.telemetry.get(process)?.counts.get(name) ?? 0;
+
+it('a restored region receives what it lacks, and the number of missing events that it shows only falls', async () => {
+  const world = await withLog(logged - lacked);
+  const snapshot = snapshotOf(world, 'eu');
+  await write(world, lacked);
+  await world.converged();
+  const resume = world.pauseDeliveries('eu');
+  await returnTo(world, snapshot);
+  const missing = (): number =>
+    Number(/lacks (\d+)/.exec(world.region('eu').refusal?.message ?? '')?.[1] ?? 0);
+  await world.clock.until(() => missing() >= lacked, 'eu knows what it lacks');
+  resume();
+  const shown: number[] = [];
+  await world.clock.until(() => shown.push(missing()) > 0 && !world.region('eu').refusal, 'eu serves');
+  expect(shown[0]).toBe(lacked);
+  expect(shown).toEqual(shown.toSorted((a, b) => b - a));
+  expect(countIn(world, 'eu', 'events_received_total')).toBe(lacked);
+  expect(countIn(world, 'eu', 'events_redelivered_total')).toBe(0);
+});
+
+it('a region that was stopped reads what it lacks from Kafka, and nothing else', async () => {
+  const world = await withLog(1_000);
+  await world.run(world.region('eu').stop());
+  await write(world, 2_000, ['us']);
+  await world.restart('eu');
+  await world.converged();
+  const names = ['events_received_total', 'events_redelivered_total', 'events_fetched_total'] as const;
+  expect(names.map((name) => countIn(world, 'eu', name))).toEqual([2_000, 0, 0]);
+});
