@@ -274,6 +274,8 @@ describe('an earlier database that still responds', () => {
     await book(world, 'ap', 'sold');
     const current = world.databases.get('eu')!;
     world.links.isolate('ap', ['eu']);
+    // The earlier database would otherwise read the sale there.
+    world.clusters.cluster('eu').empty();
     await world.restore('eu', old);
     world.links.reconnect('us', ['eu']);
     return { world, current };
