@@ -68,6 +68,12 @@ export function treeCpuMicros(roots: readonly (number | undefined)[]): number | 
   return [...processes].reduce((sum, [pid, { micros }]) => sum + (belongs(pid) ? micros : 0), 0);
 }
 
+/** Bytes that a process has read and written, also on sockets; NaN without `/proc`. */
+export function ioBytes(pid: number): number {
+  const [, read, written] = /rchar: (\d+)\nwchar: (\d+)/.exec(readText(`/proc/${pid}/io`)) ?? [];
+  return Number(read) + Number(written);
+}
+
 function processNames(): readonly string[] {
   try {
     return readdirSync('/proc').filter((name) => /^\d+$/.test(name));

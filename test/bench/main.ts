@@ -20,8 +20,10 @@ import { indexesBenchmark } from './benchmarks/indexes.js';
 import { lagBenchmark } from './benchmarks/lag.js';
 import { latencyBenchmark } from './benchmarks/latency.js';
 import { overloadBenchmark } from './benchmarks/overload.js';
+import { processesBenchmark } from './benchmarks/processes.js';
 import { readBenchmark } from './benchmarks/read.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
+import { sizingBenchmark } from './benchmarks/sizing.js';
 import { soakBenchmark } from './benchmarks/soak.js';
 import { stallBenchmark } from './benchmarks/stall.js';
 import { textBenchmark } from './benchmarks/text.js';
@@ -46,6 +48,8 @@ const benchmarks: readonly Benchmark[] = [
   distanceBenchmark,
   stallBenchmark,
   catchUpBenchmark,
+  processesBenchmark,
+  sizingBenchmark,
   growthBenchmark,
   overloadBenchmark,
   soakBenchmark,

@@ -20,7 +20,7 @@ interface BenchReport {
 const groups = [
   ['write', 'read', 'requests', 'indexes', 'apply', 'text'],
   ['conflicts', 'latency', 'capacity', 'lag', 'growth'],
-  ['distance', 'stall', 'catch-up', 'overload', 'soak'],
+  ['distance', 'stall', 'catch-up', 'processes', 'sizing', 'overload', 'soak'],
 ];
 const countsLostWrites = ['latency', 'lag', 'distance', 'stall', 'catch-up'];
 const minute = 60_000;

@@ -1,9 +1,16 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { none, type Benchmark } from '../benchmark.js';
 import { cartId, type CartResult } from '../load/cart-load.js';
 import { refusedCount } from '../load/loops.js';
 import type { RegionSettings } from '../region/region-settings.js';
-import { linksOf, regionSettings, startGenerator, startService, type Service } from '../region/regions.js';
+import {
+  linksOf,
+  regionSettings,
+  startGenerator,
+  startService,
+  until,
+  untilSameCursors,
+  type Service,
+} from '../region/regions.js';
 import { query } from '../servers.js';
 
 /** In both, the carts fit into the cache, but not into its decoded part. */
@@ -17,9 +24,6 @@ const firstShare = 1 / 5;
 const downShare = 1 / 3;
 const heapGrowthMax = 1.1;
 const mebibyte = 2 ** 20;
-const pollMillis = 100;
-/** With few entities, a returning region needs about a millisecond for each event that it missed. */
-const catchUpMillisMax = 3_600_000;
 
 /** Memory over millions of writes, a third of them while a region is down. The regions run the bundle that users run. */
 export const soakBenchmark: Benchmark = {
@@ -56,7 +60,7 @@ export const soakBenchmark: Benchmark = {
       }
     };
     const measureHeaps = async () => {
-      await whileAllRun(until('all regions have applied all events', () => haveSameCursors(all)));
+      await whileAllRun(untilSameCursors(all));
       await whileAllRun(
         until('the feed has all changes', async () => (await generator.notices(feed)) >= written),
       );
@@ -138,21 +142,6 @@ function inMebibytes(bytes: number | undefined): string {
 
 async function residentText(service: Service): Promise<string> {
   return `${inMebibytes((await service.usage()).residentBytes)} MiB resident`;
-}
-
-/** @throws Error after `catchUpMillisMax` */
-async function until(what: string, isMet: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + catchUpMillisMax;
-  while (!(await isMet())) {
-    if (performance.now() > deadline) throw new Error(`waited in vain until ${what}`);
-    await sleep(pollMillis);
-  }
-}
-
-async function haveSameCursors(regions: readonly RegionSettings[]): Promise<boolean> {
-  const sql = 'select sum(stored) as stored, sum(applied) as applied from atoll.cursor';
-  const rows = await Promise.all(regions.map(({ postgresUrl }) => query(postgresUrl, sql)));
-  return new Set(rows.flatMap(([row = {}]) => Object.values(row))).size === 1;
 }
 
 async function keepsNoEvents({ http }: RegionSettings): Promise<boolean> {

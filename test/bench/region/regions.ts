@@ -4,7 +4,8 @@ import type { StackRegion } from '@atoll/devstack/stack.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { startContender, type ContenderOf } from '../contender.js';
 import type { openGenerator } from '../load/generator.js';
-import { freeAddress } from '../servers.js';
+import type { LibraryLoadSettings, openLibraryLoad } from '../load/library-load.js';
+import { freeAddress, query } from '../servers.js';
 import { environmentOf, type RegionSettings } from './region-settings.js';
 import type { openServiceProgram } from './service-program.js';
 import type { openRegionProgram, RegionProgramSettings } from './region-program.js';
@@ -89,11 +90,16 @@ export type Service = Awaited<ReturnType<typeof startService>>;
 const readyPollMillis = 50;
 
 /** Starts the program that users run, with no other setting for its memory than a heap limit. Resolves when it is ready. */
-export async function startService(context: BenchmarkContext, region: RegionSettings, heapMebibytes: number) {
+export async function startService(
+  context: BenchmarkContext,
+  region: RegionSettings,
+  heapMebibytes: number,
+  environment: Readonly<Record<string, string>> = {},
+) {
   const service = await startContender<typeof openServiceProgram>(
     context,
     new URL('./service-program.js', import.meta.url),
-    { ...environmentOf(region), ATOLL_LOG_LEVEL: 'error' },
+    { ...environmentOf(region), ATOLL_LOG_LEVEL: 'error', ...environment },
     [`--max-old-space-size=${heapMebibytes}`, ...profileOptions(context)],
   );
   const pid = await service.pid();
@@ -126,6 +132,33 @@ export async function startService(context: BenchmarkContext, region: RegionSett
 export function startGenerator(context: BenchmarkContext, { grpc }: RegionSettings): Promise<Generator> {
   const module = new URL('../load/generator.js', import.meta.url);
   return startContender<typeof openGenerator>(context, module, { grpc });
+}
+
+/** Starts a process that sends requests with `@atoll/client`. */
+export function startLibraryLoad(context: BenchmarkContext, settings: LibraryLoadSettings) {
+  const module = new URL('../load/library-load.js', import.meta.url);
+  return startContender<typeof openLibraryLoad>(context, module, settings);
+}
+
+/** Longer than a returning region needs for the events that it has missed in any benchmark. */
+const catchUpMillisMax = 3_600_000;
+const catchUpPollMillis = 100;
+
+/** @throws Error after `catchUpMillisMax` */
+export async function until(what: string, isMet: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + catchUpMillisMax;
+  while (!(await isMet())) {
+    if (performance.now() > deadline) throw new Error(`waited in vain until ${what}`);
+    await sleep(catchUpPollMillis);
+  }
+}
+
+export function untilSameCursors(regions: readonly RegionSettings[]): Promise<void> {
+  const sql = 'select sum(stored) as stored, sum(applied) as applied from atoll.cursor';
+  return until('all regions have applied all events', async () => {
+    const rows = await Promise.all(regions.map(({ postgresUrl }) => query(postgresUrl, sql)));
+    return new Set(rows.flatMap(([row = {}]) => Object.values(row))).size === 1;
+  });
 }
 
 /** The links in both directions between two regions of the stack. */
