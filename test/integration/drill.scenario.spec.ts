@@ -18,8 +18,6 @@ it(
     const progress: string[] = [];
     await using atoll = await startAtollOnSharedKafka<typeof shop>({
       ...plan,
-      // Six processes and their servers saturate two cores, and requests then come close to their timeout.
-      processes: sized({ short: 1, full: plan.processes }),
       onProgress: (line) => progress.push(line),
     });
     const { stepSeconds, perSecond } = sized({

@@ -42,9 +42,7 @@ describe('drills on three regions', () => {
   let atoll: TestAtoll<typeof shop>;
   const progress: string[] = [];
   beforeAll(async () => {
-    // Six processes and their servers saturate two cores, and requests then come close to their timeout.
-    const processes = sized({ short: 1, full: shopUnderLoad.processes });
-    atoll = await startAtoll({ ...shopUnderLoad, processes, onProgress: (line) => progress.push(line) });
+    atoll = await startAtoll({ ...shopUnderLoad, onProgress: (line) => progress.push(line) });
   }, millisMax);
   afterAll(() => atoll?.stop());
 
