@@ -19,7 +19,8 @@ export const shopUnderLoad = {
   config: new URL('../../apps/demo/tour/atoll.config.ts', import.meta.url),
   processes: 2,
   balancer: true,
-  perSecond: 40,
+  // Six processes, their servers and the clients fit on two cores at this rate.
+  perSecond: 12,
   load,
 };
 

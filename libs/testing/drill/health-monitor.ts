@@ -15,7 +15,8 @@ export interface HealthMonitor {
   stop(): void;
 }
 
-const intervalMillis = 250;
+/** A health request costs as much as several writes. So the pause is a multiple of its duration, and a busy region gets fewer. */
+const pause = { timesDuration: 20, millisMin: 250, millisMax: 2_000 };
 /** A later response counts as none. A healthy region can need a second, because it asks a region that has just been cut off. */
 const responseMillisMax = 1_500;
 
@@ -32,6 +33,7 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
   const watch = async (source: RegionClient): Promise<void> => {
     let known: readonly string[] = [];
     while (isRunning) {
+      const sentMillis = performance.now();
       const { contact, state, links } = await healthOf(source);
       const atMillis = performance.now();
       const problems = [...contact, ...state];
@@ -47,7 +49,8 @@ export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
         const events = [...bySource.values()].reduce((sum, one) => sum + one, 0);
         lags.push({ region, atMillis, events });
       }
-      await sleep(intervalMillis, undefined, { ref: false });
+      const pauseMillis = Math.min(pause.millisMax, (atMillis - sentMillis) * pause.timesDuration);
+      await sleep(Math.max(pause.millisMin, pauseMillis), undefined, { ref: false });
     }
   };
   for (const region of regions) void watch(region);
