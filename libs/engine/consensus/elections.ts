@@ -147,6 +147,7 @@ export class Elections {
 
   private startCampaign(tracked: PeerProgress, work: () => Promise<void>): void {
     tracked.isCampaigning = true;
+    this.restartTimer(tracked);
     const running = work()
       .catch((error: unknown) => {
         if (!isTransient(error)) throw error;
@@ -154,11 +155,15 @@ export class Elections {
       })
       .finally(() => {
         tracked.isCampaigning = false;
-        tracked.leaderlessSinceMillis = this.context.clock.monotonicMillis();
-        tracked.electionTimeoutMillis = undefined;
         this.campaigns.delete(running);
       });
     this.campaigns.add(running);
+  }
+
+  /** As in Raft: when a campaign begins, and when another candidate gets a promise. */
+  private restartTimer(tracked: PeerProgress): void {
+    tracked.leaderlessSinceMillis = this.context.clock.monotonicMillis();
+    tracked.electionTimeoutMillis = undefined;
   }
 
   /** A leader of an earlier membership starts a new term in the latest one, or hands over if it may not lead there. */
@@ -334,13 +339,15 @@ export class Elections {
     epoch: Epoch,
   ): Promise<Extract<Response, { readonly kind: 'promised' }>> {
     const { progress } = this.context;
-    const { workQueue, memberships } = this.parts;
+    const { workQueue, leaders, memberships } = this.parts;
     const mayPromise = votes(state.joinState) && (await memberships.observeWhenStored(state, epoch));
     const result: PromiseResult = mayPromise
       ? await workQueue.task(state.shard, (batch) => batch.strong.promise(epoch), noSubjects)
       : { kind: 'refused', promised: state.strong.consensus.promised };
     progress.notify();
     const granted = result.kind === 'granted';
+    const tracked = leaders.progressOf(state.shard);
+    if (granted && tracked) this.restartTimer(tracked);
     const position = granted ? result.position : this.positionOf(state);
     const promised = granted ? epoch : result.promised;
     state.strong.observeEpoch(promised);

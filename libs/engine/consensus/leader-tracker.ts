@@ -48,9 +48,9 @@ export interface PeerProgress {
   leaderDecided: Position;
   /** Number of the membership in which the leader was elected. */
   leaderMembership: number;
-  /** The end of the last heartbeat or campaign. */
+  /** The time of the last heartbeat, of the last promise to another region, or when the last campaign began. */
   leaderlessSinceMillis: number;
-  /** Random, and drawn again after each heartbeat or campaign. */
+  /** Random, and drawn again at each of these times. */
   electionTimeoutMillis: number | undefined;
   isCampaigning: boolean;
 }

@@ -8,6 +8,7 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { timingDefault, type Limits } from '../ports/limits.js';
 import type { Command, ReadOutcome, WriteOutcome } from '../ports/service.js';
+import { decodeRequest } from '../protocol/messages.js';
 
 const paymentFields = { state: { policy: lastWriterWins() }, tries: { policy: counter() } };
 const types: EntityTypes = new Map([
@@ -189,6 +190,31 @@ describe('a change of the leader', () => {
       expect(world.clock.monotonicMillis() - lostMillis).toBeLessThan(2 * timingDefault.electionMillis + 500);
       harness.heal();
     }
+  });
+
+  it('is tried again within two election timeouts, however long the failed attempt has waited', async () => {
+    const attempts: number[] = [];
+    const world = await MemoryWorld.started({
+      regions,
+      types,
+      shards: 1,
+      observe(region, ports) {
+        const { peers, hashing, clock } = ports;
+        const request = peers.request.bind(peers);
+        peers.request = (to, payload, millisMax) => {
+          if (region === 'eu' && to === 'ap' && decodeRequest(payload, hashing).kind === 'prevote')
+            attempts.push(clock.monotonicMillis());
+          return request(to, payload, millisMax);
+        };
+        return ports;
+      },
+    });
+    await world.run(world.region('us').submit(set('created'), { maxWaitMillis: 10_000 }));
+    world.links.isolate('eu', ['us', 'ap']);
+    await world.clock.until(() => attempts.length === 10, 'eu has campaigned ten times');
+    const pauses = attempts.slice(1).map((millis, at) => millis - attempts[at]!);
+    const { electionMillis, heartbeatMillis } = timingDefault;
+    expect(Math.max(...pauses)).toBeLessThanOrEqual(2 * electionMillis + heartbeatMillis);
   });
 
   it('discards what only the old leader has stored, lists it, and executes a retry again', async () => {
