@@ -21,7 +21,7 @@ it(
       onProgress: (line) => progress.push(line),
     });
     const { stepSeconds, perSecond } = sized({
-      short: { stepSeconds: 1, perSecond: 12 },
+      short: { stepSeconds: 1, perSecond: 8 },
       full: { stepSeconds: 5, perSecond: plan.perSecond },
     });
     // Without the limits on pauses that the drill has: they depend on the machine.

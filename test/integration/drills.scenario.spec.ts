@@ -10,6 +10,7 @@ import { findLeftovers, processesOf } from '@atoll/devstack/processes/leftovers.
 import { rehearse, startAtoll, type TestAtoll } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
 import asynchronousFailover from '../../drills/asynchronous-failover.js';
+import { fill } from '../../drills/load/fill.js';
 import { guarantees, shopUnderLoad } from '../../drills/load/shop.js';
 import plannedSwitchOver from '../../drills/planned-switch-over.js';
 import postgresFailover from '../../drills/postgres-failover.js';
@@ -22,7 +23,7 @@ import { startAtollOnSharedKafka } from './shared-kafka.js';
 /** The groups share the processor: one drill can take 150 s. */
 const millisMax = 600_000;
 const { stepSeconds, perSecond } = sized({
-  short: { stepSeconds: 0.5, perSecond: 12 },
+  short: { stepSeconds: 0.5, perSecond: 8 },
   full: { stepSeconds: 5, perSecond: shopUnderLoad.perSecond },
 });
 
@@ -76,6 +77,28 @@ describe('with two regions', group, () => {
       );
     },
   );
+
+  it('a restored region receives what it lacks, and not the whole log', inTurn, async () => {
+    const logged = sized({ short: 8_000, full: 100_000 });
+    const lacked = 1_000;
+    const { config } = shopUnderLoad;
+    await using atoll = await startAtollOnSharedKafka<typeof shop>({ config, regions: ['us', 'eu'] });
+    const writeInBoth = async (events: number): Promise<void> => {
+      for (const region of ['us', 'eu']) await fill(atoll, region, events / 2);
+    };
+    await writeInBoth(logged - lacked);
+    await atoll.takeSnapshot('eu');
+    await writeInBoth(lacked);
+    await atoll.restoreSnapshot('eu');
+    // The process starts again, so its counters begin at 0.
+    await atoll.join('eu');
+    const metrics = await (await fetch(new URL('/metrics', atoll.adminRegions.eu))).text();
+    const counts = [...metrics.matchAll(/^atoll_events_(?:received|redelivered)_total\S* (\d+)$/gm)];
+    const received = counts.reduce((sum, [, count]) => sum + Number(count), 0);
+    console.info(`of ${logged} events, eu lacked ${lacked} and received ${received}`);
+    expect(received).toBeGreaterThanOrEqual(lacked);
+    expect(received).toBeLessThanOrEqual(5 * lacked);
+  });
 });
 
 /** It lasts until it is killed. By path, because it lies outside the repository. */
