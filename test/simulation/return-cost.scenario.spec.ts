@@ -59,3 +59,31 @@ it('a region that was stopped reads what it lacks from Kafka, and nothing else',
   const names = ['events_received_total', 'events_redelivered_total', 'events_fetched_total'] as const;
   expect(names.map((name) => countIn(world, 'eu', name))).toEqual([2_000, 0, 0]);
 });
+
+it('a batch reads the pending events that it applies at once, when the backlogs of two regions overtake each other', async () => {
+  let reads = 0;
+  const world = await MemoryWorld.started({
+    regions: [...regions, 'ap'],
+    shards: 1,
+    limits: { bufferedEventsBytesMax: 0 },
+    observe(region, ports) {
+      const range = ports.log.range.bind(ports.log);
+      if (region === 'ap') ports.log.range = (query) => ((reads += 1), range(query));
+      return ports;
+    },
+  });
+  await world.clock.advance(3_000);
+  await world.run(world.region('ap').stop());
+  const ids = Array.from({ length: 1_000 }, (_, id) => `${id}`);
+  for (const writer of [...regions, 'us']) {
+    const submit = (id: string) =>
+      world.region(writer).submit(world.incrementCommand('likes', id, 1), { maxWaitMillis: 5_000 });
+    await world.run(Promise.all(ids.map(submit)));
+    await world.clock.advance(500);
+  }
+  await world.restart('ap');
+  await world.converged();
+  const pending = countIn(world, 'ap', 'events_pending_total');
+  expect(pending).toBeGreaterThanOrEqual(ids.length / 2);
+  expect(reads).toBeLessThanOrEqual(pending / 100);
+});

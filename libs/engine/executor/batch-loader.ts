@@ -77,9 +77,9 @@ export interface EscrowView {
 }
 
 /** Unapplied events for which data is read at once: they often waited for the same event. */
-const unappliedEventsMax = 64;
+const unappliedEventsMin = 64;
 
-/** Mutation records that are read at once: after each load the batch is decided again. */
+/** Mutation records of the batch's entities that are read at once: after each load the batch is decided again. */
 const mutationRecordsMax = 512;
 
 /** Events per entity and actor that are read before a decision asks for them. */
@@ -183,7 +183,7 @@ export class BatchLoader {
     const shard = work.queues.state;
     if (need.kind === 'side') return void (await this.loadEvents(shard, data, need.dot, 1));
     if (need.kind === 'event') {
-      const events = await this.loadEvents(shard, data, need.dot, unappliedEventsMax);
+      const events = await this.loadEvents(shard, data, need.dot, this.unappliedAtOnce(work));
       const ids = events.map(({ mutation }) => mutation.id);
       return this.loadMutations(data, ids);
     }
@@ -191,7 +191,7 @@ export class BatchLoader {
     const key = entityKey(need.entity);
     if (need.kind === 'entity')
       return this.loadSubjects(
-        [{ key, entity: need.entity }, ...this.nextPending(shard, data).map(subjectOf)].map((subject) => ({
+        [{ key, entity: need.entity }, ...this.nextPending(work, data).map(subjectOf)].map((subject) => ({
           data,
           subject,
         })),
@@ -270,14 +270,24 @@ export class BatchLoader {
     return item.kind === 'event' ? eventsOf(item).map(({ event }) => event) : [];
   }
 
+  /**
+   * For how many unapplied events data is read at once. When the backlogs of two regions arrive at different speeds, each event of
+   * the slower one ends the wait of about one event of the other.
+   */
+  private unappliedAtOnce({ items }: ShardWork): number {
+    return Math.min(this.context.limits.fetchEventsMax, unappliedEventsMin + 2 * items.length);
+  }
+
   /** The first pending events of each stream whose mutation records are not loaded. The batch will probably apply them next. */
-  private nextPending(shard: ShardState, data: BatchData): readonly Event[] {
+  private nextPending(work: ShardWork, data: BatchData): readonly Event[] {
+    const shard = work.queues.state;
+    const count = this.unappliedAtOnce(work);
     const next: Event[] = [];
     for (const dot of shard.unapplied.pendingDots()) {
       const event = this.parts.bufferedEvents.get(shard.shard, dot)?.event;
       if (!event || data.mutations(event.mutation.id)) continue;
       next.push(event);
-      if (next.length === unappliedEventsMax) break;
+      if (next.length === count) break;
     }
     return next;
   }
@@ -335,9 +345,11 @@ export class BatchLoader {
   }
 
   /** The mutation id, and those of other unapplied events that the batch may apply, if their records are not loaded yet. */
-  private missingRecords(id: string, { queues, items }: ShardWork, data: BatchData): readonly string[] {
+  private missingRecords(id: string, work: ShardWork, data: BatchData): readonly string[] {
+    const { queues, items } = work;
     const ids = new Set([id]);
-    for (const { mutation } of this.nextPending(queues.state, data)) ids.add(mutation.id);
+    for (const { mutation } of this.nextPending(work, data)) ids.add(mutation.id);
+    const sizeMax = ids.size + mutationRecordsMax;
     const entities = new Map(
       items.flatMap((item) =>
         item.kind === 'task' ? [] : subjectsOf(item).map(({ key, entity }) => [key, entity]),
@@ -345,7 +357,7 @@ export class BatchLoader {
     );
     for (const entity of entities.values()) {
       for (const { mutation } of this.bufferedOf(queues.state, entity)) {
-        if (ids.size === mutationRecordsMax) return [...ids];
+        if (ids.size === sizeMax) return [...ids];
         if (mutation.id && !data.mutations(mutation.id)) ids.add(mutation.id);
       }
     }

@@ -32,6 +32,8 @@ export interface BatchRules {
   readonly nowMillis: number;
   /** Rises with each batch. */
   readonly batchNumber: number;
+  /** Whether clients write at the moment. A command waits for the batch in progress, and then for its own. */
+  readonly hasWriters: boolean;
   /** Removes the next replay, task or command from the queues of a shard. */
   readonly nextLocal: (queues: ShardQueues) => Work | undefined;
   /** Removes the next received event of a shard. */
@@ -59,7 +61,13 @@ interface Progress {
   waitedMillis: number;
 }
 
-/** Takes the items of one batch. Local items and received events each get half of it, and what the others leave. */
+/** Received events of a batch while clients write, unless it has more local items. They take about ten milliseconds. */
+export const eventsBesideWritesMax = 128;
+
+/**
+ * Takes the items of one batch. Local items and received events each get half of it, and what the others leave. While clients
+ * write, a backlog does not fill the batch.
+ */
 export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): TakenBatch {
   const { batchItemsMax, batchBytesMax } = rules.limits;
   const partial: PartialWork[] = shards.map((queues) => ({ queues, items: [] }));
@@ -73,6 +81,10 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
   };
   takeLocalItems(partial, progress, rules);
   progress.itemsLeft += forEvents;
+  if (rules.hasWriters) {
+    const localItems = batchItemsMax - progress.itemsLeft;
+    progress.itemsLeft = Math.min(progress.itemsLeft, Math.max(eventsBesideWritesMax, localItems));
+  }
   takeEvents(partial, progress, rules);
   const { commands, waitedMillis } = progress;
   return { work: partial.filter(({ items }) => items.length > 0), commands, waitedMillis };

@@ -4,7 +4,8 @@ import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { limitsDefault } from '../ports/limits.js';
 import type { Clock } from '../ports/clock.js';
 import { ReorderBuffer } from '../replication/reorder-buffer.js';
-import { WorkQueue } from './work-queue.js';
+import { eventsBesideWritesMax } from './take-batch.js';
+import { WorkQueue, type Worker } from './work-queue.js';
 import { prepareCommand } from '../shard/prepared-command.js';
 import { createShardState } from '../shard/shard-state.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
@@ -58,6 +59,25 @@ it('takes a command into the next batch although a backlog has queued more repla
     .nextBatch(workQueue.workers[0]!)
     .flatMap(({ items }) => items.map(({ kind }) => kind));
   expect([kinds.length, kinds.indexOf('command')]).toEqual([limitsDefault.batchItemsMax, 16]);
+});
+
+it('fills batches with a backlog only while no client writes', async () => {
+  const clock = new ManualClock();
+  const workQueue = new WorkQueue(limitsDefault, clock);
+  const [worker] = workQueue.workers as [Worker];
+  workQueue.acquired(createShardState(0, image));
+  for (let seq = 1; seq <= 2_000; seq += 1)
+    workQueue.queueEvent(0, { ...stored(seq, 1), proof: new Uint8Array() });
+  const sizeOfNext = (): number => {
+    const items = workQueue.nextBatch(worker).flatMap((work) => work.items);
+    workQueue.batchEnded(worker);
+    return items.length;
+  };
+  expect(sizeOfNext()).toBe(limitsDefault.batchItemsMax);
+  void workQueue.submit(0, command('a'), 10_000);
+  expect([sizeOfNext(), sizeOfNext()]).toEqual([eventsBesideWritesMax + 1, eventsBesideWritesMax]);
+  await clock.advance(1_000);
+  expect(sizeOfNext()).toBe(limitsDefault.batchItemsMax);
 });
 
 describe('limits', () => {

@@ -50,6 +50,9 @@ const separateBatchesMin = workerCount;
 /** Replays and tasks of a shard that a batch takes before its commands. A backlog can queue thousands of replays. */
 const replaysAheadMax = 16;
 
+/** For this time after a command, batches stay short for the next one. */
+const writersMillis = 1_000;
+
 interface BatchInProgress {
   /** Workers whose shards are in the batch. */
   readonly workers: readonly Worker[];
@@ -77,6 +80,7 @@ export class WorkQueue {
   /** Number of batches since the last one that took the items of all workers. */
   private separateBatches = 0;
   private batchNumber = 0;
+  private lastCommandMillis = -Infinity;
   private closed = false;
   /** False when the process stops. */
   isReceiving = true;
@@ -174,7 +178,9 @@ export class WorkQueue {
       return waiter.failed(
         new OperatingError('overloaded', 'the command queue of this process has no room for this client'),
       );
-    queues.commands.push(new CommandWork(command, deadlineMillis, waiter, this.clock));
+    const work = new CommandWork(command, deadlineMillis, waiter, this.clock);
+    queues.commands.push(work);
+    this.lastCommandMillis = work.queuedMillis;
     this.countCommand(command, 1);
     this.itemQueued(worker);
   }
@@ -327,6 +333,7 @@ export class WorkQueue {
       limits: this.limits,
       nowMillis,
       batchNumber: this.batchNumber,
+      hasWriters: nowMillis - this.lastCommandMillis < writersMillis,
       nextLocal: (queues) => {
         const count = taken.get(queues) ?? 0;
         taken.set(queues, count + 1);

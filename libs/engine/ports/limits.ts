@@ -115,10 +115,10 @@ const fixedLimits = {
   /** Bytes in one request to Kafka. Below the default request limit of a broker (1 MiB). */
   publishRequestBytesMax: 900 * 1024,
   /**
-   * Consecutive events in one Kafka record. Set it to 1 when other consumers read the topic and expect one
-   * event per record.
+   * Consecutive events in one Kafka record. A batch takes a record whole, so a longer one delays the writes of the receiver. Set it
+   * to 1 when other consumers read the topic and expect one event per record.
    */
-  recordEventsMax: 500,
+  recordEventsMax: 128,
   /** Events that share a Kafka record. A larger event gets a record of its own. */
   recordBytesMax: 256 * 1024,
   /**
