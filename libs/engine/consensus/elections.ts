@@ -160,8 +160,12 @@ export class Elections {
     this.campaigns.add(running);
   }
 
-  /** As in Raft: when a campaign begins, and when another candidate gets a promise. */
-  private restartTimer(tracked: PeerProgress): void {
+  /**
+   * As in Raft: when a campaign begins, and at a promise. Also at a pre-vote, because its candidate stores its own promise first.
+   * A campaign in that time would split the votes.
+   */
+  private restartTimer(tracked: PeerProgress | undefined): void {
+    if (!tracked) return;
     tracked.leaderlessSinceMillis = this.context.clock.monotonicMillis();
     tracked.electionTimeoutMillis = undefined;
   }
@@ -346,8 +350,7 @@ export class Elections {
       : { kind: 'refused', promised: state.strong.consensus.promised };
     progress.notify();
     const granted = result.kind === 'granted';
-    const tracked = leaders.progressOf(state.shard);
-    if (granted && tracked) this.restartTimer(tracked);
+    if (granted) this.restartTimer(leaders.progressOf(state.shard));
     const position = granted ? result.position : this.positionOf(state);
     const promised = granted ? epoch : result.promised;
     state.strong.observeEpoch(promised);
@@ -369,6 +372,7 @@ export class Elections {
       votes(state.joinState) &&
       preVote(consensus, epoch, hasLeader) &&
       !this.comesBefore(state, epoch, candidate);
+    if (granted) this.restartTimer(this.parts.leaders.progressOf(state.shard));
     return { kind: 'prevoted', granted, promised: consensus.promised };
   }
 

@@ -48,7 +48,7 @@ export interface PeerProgress {
   leaderDecided: Position;
   /** Number of the membership in which the leader was elected. */
   leaderMembership: number;
-  /** The time of the last heartbeat, of the last promise to another region, or when the last campaign began. */
+  /** The time of the last heartbeat, of the last vote for another region, or when the last campaign began. */
   leaderlessSinceMillis: number;
   /** Random, and drawn again at each of these times. */
   electionTimeoutMillis: number | undefined;

@@ -1,12 +1,13 @@
 import { describe, expect, it, vi } from 'vitest';
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { findTermStart } from '@atoll/core/consensus/strong-log.js';
 import { parseEpoch } from '@atoll/core/consensus/epoch.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
-import { timingDefault, type Limits } from '../ports/limits.js';
+import { timingDefault } from '../ports/limits.js';
 import type { Command, ReadOutcome, WriteOutcome } from '../ports/service.js';
 import { decodeRequest } from '../protocol/messages.js';
 
@@ -39,8 +40,8 @@ const strong = { level: { kind: 'strong' }, maxWaitMillis: 5_000 } as const;
 class StrongWorld {
   private constructor(readonly world: MemoryWorld) {}
 
-  static async started(limits: Partial<Limits> = {}): Promise<StrongWorld> {
-    return new StrongWorld(await MemoryWorld.started({ regions, types, shards: 1, limits }));
+  static async started(options: Partial<MemoryWorldOptions> = {}): Promise<StrongWorld> {
+    return new StrongWorld(await MemoryWorld.started({ regions, types, shards: 1, ...options }));
   }
 
   write(region: string, command: Command, maxWaitMillis = 10_000): Promise<WriteOutcome> {
@@ -188,6 +189,25 @@ describe('a change of the leader', () => {
       const lostMillis = world.clock.monotonicMillis();
       await world.clock.until(() => ![undefined, lost].includes(leader()), 'another region leads');
       expect(world.clock.monotonicMillis() - lostMillis).toBeLessThan(2 * timingDefault.electionMillis + 500);
+      harness.heal();
+    }
+  });
+
+  it('has no second candidate that has supported the first one', async () => {
+    const harness = await StrongWorld.started({ linkMillis: 400 });
+    const { world } = harness;
+    for (let round = 0; round < 20; round += 1) {
+      const { dot } = await harness.write('us', set(`round ${round}`), 30_000);
+      const lost = regionOf(dot.actor);
+      const left = regions.find((region) => region !== lost)!;
+      const leader = () => world.region(left).leaders().get(0)?.region;
+      await world.clock.until(() => leader() === lost, `${left} knows the leader`);
+      harness.isolate(lost);
+      const before = world.requests.length;
+      await world.clock.until(() => ![undefined, lost].includes(leader()), 'another region leads');
+      await world.clock.advance(1_000);
+      const kinds = world.requests.slice(before).map(({ request }) => request.kind);
+      expect(kinds.slice(kinds.indexOf('promise'))).not.toContain('prevote');
       harness.heal();
     }
   });
@@ -426,7 +446,7 @@ describe('acks of a strong command', () => {
 
 describe('INV-15: the memory for undecided events', () => {
   it('is bounded: at the limit a leader accepts no more commands', async () => {
-    const strong = await StrongWorld.started({ undecidedBytesMax: 4_000 });
+    const strong = await StrongWorld.started({ limits: { undecidedBytesMax: 4_000 } });
     await strong.write('us', set('created'));
     await strong.handover('us');
     strong.isolate('us');
