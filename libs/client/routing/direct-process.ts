@@ -7,6 +7,11 @@ import { ProcessFailed } from './process-failed.js';
 
 /** No call waits for a probe, so it can be patient. */
 const probeMillisMax = 5_000;
+/**
+ * Calls fail after this time without any response. A busy process can be silent for a second. Its calls would then be repeated,
+ * and forwarded to the same process as long as it has its leases.
+ */
+const silenceMillisMax = 2_000;
 /** Longest pause between probes of an address that is out of reach. */
 const pauseMillisMax = 30_000;
 
@@ -14,7 +19,7 @@ export interface DirectProcessOptions {
   readonly id: string;
   /** `host:port` */
   readonly address: string;
-  /** Calls without any response for this time are followed by a probe. After the same time again, they fail. */
+  /** Calls without any response for this time are followed by a probe. */
   readonly connectMillis: number;
   /** Opens connections with or without the access token. */
   readonly connect: (target: ProcessTarget, token: 'with token' | 'without token') => HttpConnection;
@@ -144,6 +149,7 @@ export class DirectProcess {
 
   /** Ends the calls of a process that hangs, or whose packets are dropped. A slow one responds to other calls, or to a probe. */
   private startWatchdog(): NodeJS.Timeout {
+    const { connectMillis } = this.options;
     let silentTicks = 0;
     return setInterval(() => {
       silentTicks = this.hasResponded ? 0 : silentTicks + 1;
@@ -152,8 +158,8 @@ export class DirectProcess {
         clearInterval(this.watchdog);
         this.watchdog = undefined;
       } else if (silentTicks === 1) this.probe();
-      else if (silentTicks > 1) this.calls.close();
-    }, this.options.connectMillis).unref();
+      else if (silentTicks * connectMillis >= silenceMillisMax) this.calls.close();
+    }, connectMillis).unref();
   }
 }
 

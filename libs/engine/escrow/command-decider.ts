@@ -8,6 +8,7 @@ import { sleep } from '../ports/clock.js';
 import type { PartOutcome } from '../ports/service.js';
 import type { DecidedCommand } from '../protocol/command-codec.js';
 import { mapStorageErrors } from '../runtime/errors.js';
+import { EventLookups } from '../shard/event-lookups.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { EscrowRevocation } from './escrow-revocation.js';
 import type { EscrowTransfers } from './escrow-transfers.js';
@@ -26,10 +27,14 @@ const retryPauseMillis = 50;
 
 /** Decides commands in this process, which owns their shard, and obtains the escrow that they lack. */
 export class CommandDecider {
+  private readonly events: EventLookups;
+
   constructor(
     private readonly context: RegionContext,
     private readonly parts: CommandDeciderParts,
-  ) {}
+  ) {
+    this.events = new EventLookups(context);
+  }
 
   /**
    * Decides a command once, and resolves after its commit.
@@ -105,21 +110,15 @@ export class CommandDecider {
     shard: number,
     dot: Dot,
   ): Promise<Pick<DecidedCommand, 'seen' | 'changed' | 'also'>> {
-    const first = await this.readEvent(shard, dot);
+    const first = await this.events.find(shard, dot);
     const { seen, changed } = outcomeAfter(first, dot);
     if (!first?.group) return { seen, changed };
     const others = Array.from({ length: first.group.size - 1 }, (_, index) => ({
       ...dot,
       seq: dot.seq + index + 1,
     }));
-    const events = await Promise.all(others.map((other) => this.readEvent(shard, other)));
+    const events = await Promise.all(others.map((other) => this.events.find(shard, other)));
     return { seen, changed, also: others.map((other, index) => outcomeAfter(events[index], other)) };
-  }
-
-  private async readEvent(shard: number, { actor, seq }: Dot): Promise<Event | undefined> {
-    const range = { shard, actor, from: seq, limit: 1, bytesMax: Number.MAX_SAFE_INTEGER };
-    const [stored] = await this.context.log.range(range);
-    return stored?.event.dot.seq === seq ? stored.event : undefined;
   }
 }
 

@@ -124,3 +124,28 @@ it('counts commands by their outcome', async () => {
     { type: 'likes', outcome: 'failed', code: 'mutation_reused' },
   ]);
 });
+
+it('a repeated batch of commands reads their outcomes with two statements per shard', async () => {
+  let statements = 0;
+  const world = await MemoryWorld.started({
+    regions: ['us'],
+    shards: 2,
+    observe(_region, ports) {
+      const range = ports.log.range.bind(ports.log);
+      ports.log.range = (query) => ((statements += 1), range(query));
+      return ports;
+    },
+  });
+  const commands = Array.from({ length: 200 }, (_, id) => ({
+    ...world.incrementCommand('likes', `${id}`, 1),
+    mutationId: world.newMutationId('us'),
+  }));
+  const submitAll = async () => {
+    const writes = commands.map((command) => world.region('us').submit(command, { maxWaitMillis: 5_000 }));
+    return (await world.run(Promise.all(writes))).map(({ dot, seen, changed }) => ({ dot, seen, changed }));
+  };
+  const first = await submitAll();
+  statements = 0;
+  expect(await submitAll()).toEqual(first);
+  expect(statements).toBeLessThanOrEqual(4);
+});

@@ -1,0 +1,72 @@
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import type { Event } from '@atoll/core/events/event.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { streamKey } from '../runtime/stream-key.js';
+
+interface Lookup {
+  readonly seq: number;
+  readonly resolve: (event: Event | undefined) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** Reading so many events that nobody wants costs less than another statement. */
+const gapEventsMax = 16;
+
+/**
+ * Reads single events from the log, with one statement at a time per stream. Lookups of neighbouring events share it, so a repeated
+ * batch of commands needs about two statements per shard, and not one per command.
+ */
+export class EventLookups {
+  /** By stream, while it is read. */
+  private readonly waiting = new Map<string, Lookup[]>();
+
+  constructor(private readonly context: Pick<RegionContext, 'log' | 'limits'>) {}
+
+  /** @returns `undefined` if the log lacks it @throws LogUnavailable */
+  find(shard: number, { actor, seq }: Dot): Promise<Event | undefined> {
+    return new Promise((resolve, reject) => {
+      const lookup = { seq, resolve, reject };
+      const others = this.waiting.get(streamKey(shard, actor));
+      if (others) others.push(lookup);
+      else void this.readAll(shard, actor, [lookup]);
+    });
+  }
+
+  private async readAll(shard: number, actor: Actor, lookups: Lookup[]): Promise<void> {
+    const { log, limits } = this.context;
+    const key = streamKey(shard, actor);
+    this.waiting.set(key, lookups);
+    try {
+      while (lookups.length > 0) {
+        const { from, to } = firstRun(lookups);
+        const found = await log.range({
+          shard,
+          actor,
+          from,
+          limit: to - from + 1,
+          bytesMax: limits.fetchBytesMax,
+        });
+        const events = new Map(found.map(({ event }) => [event.dot.seq, event]));
+        // The limit on bytes can end the result early.
+        const last = Math.min(to, found.at(-1)?.event.dot.seq ?? to);
+        for (const lookup of lookups.splice(0)) {
+          if (lookup.seq >= from && lookup.seq <= last) lookup.resolve(events.get(lookup.seq));
+          else lookups.push(lookup);
+        }
+      }
+    } catch (error) {
+      for (const { reject } of lookups) reject(error);
+    } finally {
+      this.waiting.delete(key);
+    }
+  }
+}
+
+/** The sequence numbers from the oldest lookup on, up to the first large gap. */
+function firstRun(lookups: readonly Lookup[]): { readonly from: number; readonly to: number } {
+  const from = lookups[0]?.seq ?? 0;
+  let to = from;
+  for (const seq of lookups.map((lookup) => lookup.seq).sort((a, b) => a - b))
+    if (seq > to && seq - to <= gapEventsMax) to = seq;
+  return { from, to };
+}
