@@ -45,3 +45,28 @@ describe('publishing to a region that is behind', () => {
     expect(sentToUs(world)).toBe(written);
   });
 });
+
+it('tries a cluster that fails with one connection, and sends everything when it is back', async () => {
+  const connections = new Set<number>();
+  const world = await MemoryWorld.started({
+    regions: ['eu', 'us'],
+    limits: { publishRequestEventsMax: 2 },
+    observe(_region, ports) {
+      const publish = ports.transport.publish.bind(ports.transport);
+      ports.transport.publish = (cluster, connection, records) => {
+        if (cluster === 'us') connections.add(connection);
+        return publish(cluster, connection, records);
+      };
+      return ports;
+    },
+  });
+  await world.clock.advance(1_000);
+  world.links.isolate('eu', ['us']);
+  await write(world);
+  await world.clock.advance(10_000);
+  connections.clear();
+  await world.clock.advance(10_000);
+  expect([...connections]).toEqual([0]);
+  world.links.healAll();
+  await world.clock.until(() => sentToUs(world) >= written, 'the cluster has all events');
+});

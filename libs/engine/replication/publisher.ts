@@ -154,6 +154,12 @@ export class Publisher {
 
   private async runConnection(cluster: Cluster, connection: number, wake: Signal): Promise<void> {
     while (!this.stopping) {
+      // One connection finds out when the cluster is back. Otherwise all would be opened again and again.
+      if (cluster.failures > 0 && connection > 0) {
+        cluster.connections[0]?.notify();
+        await wake.wait();
+        continue;
+      }
       if (this.isWindowFull(cluster)) {
         await sleep(this.context.clock, windowFullPauseMillis);
         // One connection continues slowly, because the cluster may have other consumers.
