@@ -15,13 +15,13 @@ import {
 } from '../region/regions.js';
 import { query } from '../servers.js';
 
-/** The load runs with the first number of shards. */
+/** The load runs with the last number of shards, because Postgres cleans up after it for a while. */
 const plans = {
   full: {
-    shards: [16, 64, 256],
+    shards: [256, 64, 16],
     idleSeconds: 8,
     documents: 30_000,
-    warmUp: 8_000,
+    warmUp: 15_000,
     perSecond: 1_000,
     seconds: 8,
   },
@@ -51,7 +51,7 @@ export const sizingBenchmark: Benchmark = {
         context.progress(`${shards} shards, idle`);
         const regions = await startPair(own, shards);
         rows.push(await measureIdle(own, regions[0], shards));
-        if (shards !== plan.shards[0]) return;
+        if (shards !== plan.shards.at(-1)) return;
         const load = await measureLoad(own, regions);
         rows.push(...load.rows);
         failed = load.failed;
