@@ -236,6 +236,20 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     whatToDo:
       'Take the `dot` from the history of the entity. Send the session token of the write, so that the region waits for it.',
   },
+  history_deleted: {
+    httpStatus: 410,
+    grpcStatus: 'OUT_OF_RANGE',
+    title: 'The history was deleted',
+    meaning: 'This region has deleted events that the earlier value needs. The detail says how far back it can be read.',
+    whatToDo: 'Choose a later time or event, or ask a region that keeps a longer history.',
+  },
+  position_expired: {
+    httpStatus: 410,
+    grpcStatus: 'OUT_OF_RANGE',
+    title: 'The position has expired',
+    meaning: 'This region has deleted changes after the position, so a feed from there would lack them.',
+    whatToDo: 'Open a feed without a position, and then list the entities again.',
+  },
   page_of_other_region: {
     httpStatus: 421,
     grpcStatus: 'FAILED_PRECONDITION',

@@ -29,6 +29,8 @@ export const errorCodes = [
   'not_found',
   'conflict_not_found',
   'event_not_found',
+  'history_deleted',
+  'position_expired',
   'page_of_other_region',
   'write_not_found',
   'barrier_not_found',

@@ -1,4 +1,5 @@
 import { compareDots, dotKey, type Actor } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import {
   declareType,
@@ -24,6 +25,7 @@ import {
   type ShardCommit,
   type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';
+import type { LastDeleted, Mark } from '@atoll/engine/ports/retention-log.js';
 import { assertCommitRules } from '@atoll/engine/ports/shard-commit-rules.js';
 
 /** A stored event. Readers decode the bytes again, as with a real database. */
@@ -31,6 +33,8 @@ export interface EventRecord {
   readonly entity: EntityRef;
   readonly actor: Actor;
   readonly seq: number;
+  /** Grows with each event of the entity's shard. */
+  readonly arrival: number;
   readonly bytes: Uint8Array;
   readonly hash: string;
   readonly proof?: Uint8Array;
@@ -56,6 +60,12 @@ export interface ShardTable {
   promised: string;
   actors: ShardActors;
   readonly discarded: Map<string, DiscardedRow>;
+  arrivals: number;
+  /** By actor and type. */
+  readonly lastDeleted: Map<string, LastDeleted>;
+  /** The newest last. */
+  marks: readonly Mark[];
+  readonly retentionProgress: Map<string, VersionVector>;
 }
 
 /** A stored index. It has no entries: a query filters and sorts the entities. */
@@ -88,6 +98,7 @@ export class MemoryDatabase {
   readonly mutations = new Map<string, Map<string, MutationRow>>();
   readonly conflicts = new Map<string, ConflictRow>();
   readonly checkpoints = new Map<string, CheckpointRow>();
+  readonly bases = new Map<string, CheckpointRow>();
   readonly types = new Map<string, TypeDescription>();
   /** By the identity of the definition. */
   readonly indexes = new Map<string, IndexRecord>();
@@ -302,6 +313,10 @@ function emptyShard(): ShardTable {
     promised: '',
     actors: firstActors,
     discarded: new Map(),
+    arrivals: 0,
+    lastDeleted: new Map(),
+    marks: [],
+    retentionProgress: new Map(),
   };
 }
 
@@ -318,6 +333,7 @@ function appendEvent(table: ShardTable, { event, bytes, hash, proof }: StoredEve
     entity: event.entity,
     actor,
     seq,
+    arrival: (table.arrivals += 1),
     bytes: bytes.slice(),
     hash,
     ...(proof && { proof }),

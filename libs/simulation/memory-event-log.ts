@@ -40,6 +40,7 @@ import {
   type StateRow,
   type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';
+import type { OwnedShard } from '@atoll/engine/ports/retention-log.js';
 import {
   compareMutations,
   findSeq,
@@ -47,6 +48,7 @@ import {
   type MemoryDatabase,
   type ShardTable,
 } from './memory-database.js';
+import { MemoryRetention } from './memory-retention.js';
 import { comparePositions, scanIndex } from './scan-index.js';
 
 const utf8 = new TextDecoder();
@@ -54,10 +56,6 @@ const utf8 = new TextDecoder();
 interface ProcessAddress {
   readonly id: string;
   readonly address: string;
-}
-interface OwnedShard {
-  readonly shard: number;
-  readonly ownerEpoch: number;
 }
 
 const notStored: IndexProgress = { isReady: false, done: 0, total: 0 };
@@ -71,10 +69,11 @@ const processForgottenMillis = 3_600_000;
  * Every method does its work synchronously and resolves at once, so that the simulation alone decides about
  * delays and lost responses.
  */
-export class MemoryEventLog implements EventLog {
+export class MemoryEventLog extends MemoryRetention implements EventLog {
   readonly identity: RegionIdentity;
 
-  constructor(private readonly database: MemoryDatabase) {
+  constructor(database: MemoryDatabase) {
+    super(database);
     this.identity = database.identity;
   }
 
@@ -259,7 +258,7 @@ export class MemoryEventLog implements EventLog {
   ): Promise<readonly ArrivedEvent[]> {
     this.requireCheckedServer();
     const page = this.historyOf(entity, shard)
-      .map((record, index) => ({ ...read(record), arrival: index + 1 }))
+      .map((record) => ({ ...read(record), arrival: record.arrival }))
       .filter(({ arrival }) => arrival < before)
       .reverse()
       .slice(0, limit);
@@ -272,8 +271,8 @@ export class MemoryEventLog implements EventLog {
     return firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length).map(read);
   }
 
-  rangeBytes(range: EventRange): Promise<readonly EventBytes[]> {
-    return this.range(range);
+  async rangeBytes(range: EventRange): Promise<readonly EventBytes[]> {
+    return (await this.range(range)).filter(({ event }, index) => event.dot.seq === range.from + index);
   }
 
   async cursors(isOnlyChecked = false): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>> {

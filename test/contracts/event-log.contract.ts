@@ -6,6 +6,7 @@ import type { EventLogRegion, MakeRegion } from './event-log/fixtures.js';
 import { indexesContract } from './event-log/indexes.contract.js';
 import { ownershipContract } from './event-log/ownership.contract.js';
 import { readsContract } from './event-log/reads.contract.js';
+import { retentionContract } from './event-log/retention.contract.js';
 
 const shards = 3;
 
@@ -33,6 +34,7 @@ export function eventLogContract(name: string, makeRegion: MakeRegion): void {
     describe('ownership', () => ownershipContract(opened));
     describe('commits', () => commitContract(opened));
     describe('reads', () => readsContract(opened));
+    describe('retention', () => retentionContract(opened));
     describe('indexes', () => indexesContract(opened));
     describe('bookkeeping', () => bookkeepingContract(opened));
   });

@@ -230,7 +230,7 @@ export class EntitiesController {
     response: responses.entity,
     headers: readHeaders,
     acceptsQuery: true,
-    errors: ['not_found', 'event_not_found', 'too_large', ...readErrors],
+    errors: ['not_found', 'event_not_found', 'history_deleted', 'too_large', ...readErrors],
   })
   getPast(
     @ValidHeaders() request: RequestContext,

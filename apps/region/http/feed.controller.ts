@@ -34,7 +34,7 @@ export class FeedController {
     mediaType: 'text/event-stream',
     response: noticeSchema,
     headers: ['Last-Event-ID'],
-    errors: ['unknown_type'],
+    errors: ['unknown_type', 'position_expired'],
   })
   async follow(
     @ValidQuery(changesQuery) query: z.output<typeof changesQuery>,

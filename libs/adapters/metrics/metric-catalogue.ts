@@ -89,6 +89,10 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Stored events that were read to compute an entity again or to find its conflicts',
     labels: ['type'],
   },
+  log_gaps_total: {
+    help: 'Reads that missed an event which the region had stored and has not deleted: the database is damaged',
+    labels: [],
+  },
   escrow_requests_total: {
     help: 'Escrow requests to other regions, by result: `granted`, `refused`, or `none` if there was no response',
     labels: ['from', 'result'],

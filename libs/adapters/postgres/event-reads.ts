@@ -23,8 +23,8 @@ function readEvent([text, hash]: Row): StoredEvent {
 }
 
 /** For events that are passed on without decoding. */
-const eventBytesColumns = `${eventColumns}, event.entity_type, event.entity_id, encode(event.proof, 'hex')`;
-const eventBytesBinaryColumns = [...eventBinaryColumns, false, false, false];
+const eventBytesColumns = `${eventColumns}, event.entity_type, event.entity_id, encode(event.proof, 'hex'), event.seq`;
+const eventBytesBinaryColumns = [...eventBinaryColumns, false, false, false, false];
 function readEventBytes([text, hash, type, id, proof]: Row): EventBytes {
   return {
     event: { entity: { type: type as string, id: id as string } },
@@ -153,7 +153,8 @@ export async function range(connections: Connections, of: EventRange): Promise<r
 }
 
 export async function rangeBytes(connections: Connections, of: EventRange): Promise<readonly EventBytes[]> {
-  return (await connections.runBinary(readRangeBytes, parametersOfRange(of))).map(readEventBytes);
+  const rows = await connections.runBinary(readRangeBytes, parametersOfRange(of));
+  return rows.filter((row, index) => Number(row.at(-1)) === of.from + index).map(readEventBytes);
 }
 
 function parametersOfRange({ shard, actor, from, limit, bytesMax }: EventRange): readonly ParameterWriter[] {

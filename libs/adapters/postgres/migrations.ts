@@ -389,6 +389,46 @@ const clientAddresses = `
 alter table atoll.process add column client_address text;
 `;
 
+/** See PROTOCOL §16, and the folder `retention`. */
+const retention = `
+-- States of entities after their deleted events. Unlike checkpoints, they cannot be computed again.
+create table atoll.base (
+  events bigint not null,
+  shard smallint not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  state bytea not null,
+  primary key (entity_type, entity_id)
+) with (fillfactor = 70);
+
+-- Per stream and type: the last event that may be deleted.
+create table atoll.last_deleted (
+  seq bigint not null,
+  until_millis bigint not null,
+  shard smallint not null,
+  actor smallint not null,
+  entity_type text collate "C" not null,
+  primary key (shard, actor, entity_type)
+) with (fillfactor = 20);
+
+-- The stored cursors of each shard, once an hour. The age of an event is the number of marks that have it.
+create table atoll.mark (
+  number bigint not null,
+  created_millis bigint not null,
+  shard smallint not null,
+  cursors json not null,
+  primary key (shard, number)
+);
+
+-- The events that retention has passed. The table can be emptied at any time.
+create table atoll.retention_progress (
+  shard smallint not null,
+  entity_type text collate "C" not null,
+  cursors json not null,
+  primary key (shard, entity_type)
+) with (fillfactor = 20);
+`;
+
 export const migrations: readonly Migration[] = [
   { number: 1, name: `initial schema, format ${storedFormat}`, sql: tables + views },
   { number: 2, name: 'process secrets', sql: processSecrets },
@@ -400,6 +440,7 @@ export const migrations: readonly Migration[] = [
   { number: 8, name: 'name of the system', sql: systemName },
   { number: 9, name: 'freshness', sql: freshness },
   { number: 10, name: 'client addresses', sql: clientAddresses },
+  { number: 11, name: 'retention', sql: retention },
 ];
 
 /** What the database records about an applied step. It differs if the step was changed later. */

@@ -42,6 +42,8 @@ import {
 import { seeRights } from './requirements/connection-failures.js';
 import { ServerCheck } from './requirements/server-check.js';
 import { readServerIdentity } from './requirements/server-identity.js';
+import * as deletions from './retention/deletions.js';
+import * as marks from './retention/marks.js';
 import * as shardReads from './shard-reads.js';
 import { saveStaleness } from './views/freshness.js';
 import { createTypeViews, type TypeViews, type ViewedType } from './views/type-views.js';
@@ -340,6 +342,18 @@ export class PostgresEventLog implements EventLog {
   readonly range: EventLog['range'] = (range) => mapErrors(eventReads.range(this.pools.reads, range));
   readonly rangeBytes: EventLog['rangeBytes'] = (range) =>
     mapErrors(eventReads.rangeBytes(this.pools.reads, range));
+
+  // Retention
+
+  readonly bases: EventLog['bases'] = (...args) => mapErrors(deletions.bases(this.pools.reads, ...args));
+  readonly deleteEvents: EventLog['deleteEvents'] = (...args) => mapErrors(deletions.deleteEvents(this.pools.reads, ...args));
+  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) => mapErrors(deletions.deleteDiscarded(this.pools.reads, ...args));
+  readonly lastDeleted: EventLog['lastDeleted'] = (...args) => mapErrors(deletions.lastDeleted(this.pools.reads, ...args));
+  readonly marks: EventLog['marks'] = (...args) => mapErrors(marks.marks(this.pools.reads, ...args));
+  readonly addMark: EventLog['addMark'] = (...args) => mapErrors(marks.addMark(this.pools.reads, ...args));
+  readonly entitiesIn: EventLog['entitiesIn'] = (...args) => mapErrors(marks.entitiesIn(this.pools.reads, ...args));
+  readonly retentionProgress: EventLog['retentionProgress'] = (...args) => mapErrors(marks.retentionProgress(this.pools.reads, ...args));
+  readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) => mapErrors(marks.saveRetentionProgress(this.pools.reads, ...args));
 
   // Conflicts
 

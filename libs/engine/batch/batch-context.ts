@@ -80,6 +80,9 @@ export class Missing extends Error {
         }
       | { readonly kind: 'conflicts'; readonly entity: EntityRef; readonly above: VersionVector }
       | { readonly kind: 'checkpoint'; readonly entity: EntityRef }
+      | { readonly kind: 'base'; readonly entity: EntityRef }
+      /** Events that the log of the entity has lost. */
+      | { readonly kind: 'lost'; readonly entity: EntityRef }
       /** Too many events for a batch. */
       | { readonly kind: 'rebuild'; readonly entity: EntityRef; readonly dot: Dot }
       | { readonly kind: 'entity'; readonly entity: EntityRef }

@@ -2,6 +2,7 @@ import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
+import type { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
 import type { MutationRow } from '../ports/event-log.js';
 import type { CachedEntity } from '../shard/entity-cache.js';
@@ -26,7 +27,8 @@ export class BatchData {
   private readonly conflictRows = new Map<string, LoadedConflicts>();
   private readonly checkpoints = new Map<string, Checkpoint>();
   private readonly postponed = new Map<string, Pick<Event, 'entity' | 'dot'>>();
-  private readonly unreadable = new Set<string>();
+  private readonly bases = new Map<string, Checkpoint>();
+  private readonly unreadable = new Map<string, OperatingError>();
   private readonly events = new Map<string, StoredEvent>();
   private readonly entities = new Map<string, CachedEntity | undefined>();
   private readonly mutationRows = new Map<string, readonly MutationRow[]>();
@@ -57,17 +59,25 @@ export class BatchData {
     this.checkpoints.set(key, checkpoint);
   }
 
+  addBase(key: string, base: Checkpoint): void {
+    this.bases.set(key, base);
+  }
+
   /** This event of the entity, and those received after it, stay pending until the rebuild is prepared. */
   postpone(key: string, from: Pick<Event, 'entity' | 'dot'>): void {
     this.postponed.set(key, from);
   }
 
   /**
-   * A later release has applied events here that this one cannot read. The entity cannot be rebuilt before such a release runs
-   * again: events that need it stay pending, and its commands are refused.
+   * The entity cannot be rebuilt: its log has a gap, or a later release has applied events that this one cannot read. Events that need
+   * it stay pending, and its commands are refused with the error.
    */
-  markUnreadable(key: string): void {
-    this.unreadable.add(key);
+  markUnreadable(key: string, error: OperatingError): void {
+    this.unreadable.set(key, error);
+  }
+
+  whyUnreadable(key: string): OperatingError | undefined {
+    return this.unreadable.get(key);
   }
 
   isUnreadable(key: string): boolean {
@@ -100,6 +110,10 @@ export class BatchData {
 
   checkpoint(key: string): Checkpoint | undefined {
     return this.checkpoints.get(key);
+  }
+
+  base(key: string): Checkpoint | undefined {
+    return this.bases.get(key);
   }
 
   postponedFrom(key: string): Dot | undefined {

@@ -4,6 +4,7 @@ import {
   includes,
   intersection,
   seqOf,
+  union,
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
@@ -23,6 +24,7 @@ import {
   type CopiesByDot,
 } from '@atoll/core/crdt/duplicates.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
@@ -112,8 +114,10 @@ export type HistoryRequest =
 export interface AddedEvents extends ConflictSubject {
   /** Without their long values if the history is. */
   readonly added: readonly Event[];
-  /** A field has another policy now, and the added events are all events. Known conflicts are recorded again. */
+  /** A field has another policy now, and the added events are all events above `base`. Known conflicts are recorded again. */
   readonly isOutdated?: boolean;
+  /** Of an outdated entity. `applied`: the events whose conflicts are known. */
+  readonly base?: (Checkpoint & { readonly applied: VersionVector }) | undefined;
   /** Of the entity's state before the added events. */
   readonly copies: CopiesByDot;
   readonly stable: VersionVector;
@@ -174,9 +178,14 @@ export function* findConflictsAgain(
     kind: 'conflicts',
     above: intersection(unaffected, stable),
   }) as readonly TrackedConflict[];
-  const unread = new Set(events.flatMap((event) => unreadSides(event, copies)));
+  // Events that a base has considered keep their conflicts: they change no revised field, and their partners may be deleted.
+  const base = input.base?.state.events === 0 ? undefined : input.base;
+  const settled = base ? union(unaffected, base.known) : unaffected;
+  const applied = base ? withWholeCommands(base.applied, copies) : emptyVector;
+  const writers = events.filter(({ dot }) => !includes(applied, dot));
+  const unread = new Set(writers.flatMap((event) => unreadSides(event, copies)));
   const isAffected = ({ field, low, high }: Pick<ConflictPair, 'field' | 'low' | 'high'>): boolean => {
-    const older = [low, high].filter((dot) => includes(unaffected, dot)).length;
+    const older = [low, high].filter((dot) => includes(settled, dot)).length;
     return older === 0 || (older === 1 && unread.has(sidesText(field, low, high)));
   };
   const index = new ConflictIndex(type, emptyVector, pairsMax);
@@ -184,9 +193,10 @@ export function* findConflictsAgain(
   const byDot = new Map(events.map((event) => [dotKey(event.dot), event]));
   const rows = yield* rowsOf(input, pairs, byDot);
   const others = known.filter((conflict) => !isAffected(conflict));
+  const notRead = base ? union(unaffected, base.state.seen) : unaffected;
   const conflicts = yield* resolveInSteps(
     type,
-    [...others.map((conflict) => asOf(unaffected, conflict)), ...rows.values()],
+    [...others.map((conflict) => asOf(notRead, conflict)), ...rows.values()],
     { events, copies },
   );
   const before = new Map(known.map((conflict) => [conflict.id, conflict]));
@@ -195,7 +205,7 @@ export function* findConflictsAgain(
   for (const conflict of conflicts) {
     const { id, resolutions } = conflict;
     const earlier = before.get(id);
-    if (earlier === undefined || input.isOutdated)
+    if (earlier === undefined || (input.isOutdated && rows.has(id)))
       found.push({ ...(rows.get(id) as ConflictRow), resolutions });
     else if (!areEqual(earlier.resolutions, resolutions)) resolved.push(conflict);
     before.delete(id);

@@ -191,8 +191,8 @@ function checkReady(
   type: EntityType,
   consistency: Consistency,
 ): Refused | undefined {
-  if (context.data.isUnreadable(part.key)) return { kind: 'refused', error: entityQuarantined(part.entity) };
   const error =
+    context.data.whyUnreadable(part.key) ??
     moves.checkCommand(type, part.entity, consistency) ??
     (consistency === 'strong' ? strong.checkCommand(part, mutations) : undefined);
   return error ? { kind: 'refused', error } : checkUnapplied(part, unapplied, context);

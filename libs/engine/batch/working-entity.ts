@@ -81,6 +81,8 @@ export class WorkingEntity {
   readonly textLength: number;
   /** Whether the stored state has to be replaced: see `EntityState`. */
   readonly isOutdated: boolean;
+  /** Set until an outdated entity is rebuilt. */
+  private outdatedStart: Checkpoint | undefined;
 
   constructor(
     readonly entity: EntityRef,
@@ -94,19 +96,20 @@ export class WorkingEntity {
     this.seen = stored.seen;
     // An entity that cannot be rebuilt does not change in this batch.
     this.isOutdated = stored.isOutdated === true && !context.data.isUnreadable(key);
-    this.state = this.isOutdated ? emptyEntity : stored;
+    this.state = stored;
     this.textLength = cached?.textLength ?? 0;
-    const loaded = context.data.tail(this.key, cached?.tailAbove ?? this.state.seen);
+    const loaded = context.data.tail(this.key, cached?.tailAbove ?? stored.seen);
     this.tailAbove = loaded?.above ?? cached?.tailAbove ?? emptyVector;
     this.cachedEvents = loaded?.events ?? cached?.tail ?? [];
     this.cachedBytes = loaded ? memoryOfEvents(loaded.events) : (cached?.tailBytes ?? 0);
     this.previousIndex = loaded ? undefined : cached?.index;
     this.prepared = this.isOutdated ? undefined : context.data.preparedConflicts(this.key);
     if (this.isOutdated) {
-      // Everything is applied again.
-      this.waiting = [...this.eventsAbove(emptyVector)].sort(
-        (a, b) => causalSize(a.context) - causalSize(b.context),
-      );
+      // Everything above the base is applied again.
+      const { base, events } = this.wholeLog();
+      this.outdatedStart = base;
+      this.state = base.state;
+      this.waiting = events.toSorted((a, b) => causalSize(a.context) - causalSize(b.context));
       this.cachedEvents = [];
       this.tailAbove = emptyVector;
     }
@@ -158,6 +161,7 @@ export class WorkingEntity {
     this.updateDependencies(dependencies, waiting);
     this.newEvents.push(...waiting);
     this.waiting = [];
+    this.outdatedStart = undefined;
     this.index = undefined;
     this.previousIndex = undefined;
     return this.recorded(changes);
@@ -237,7 +241,9 @@ export class WorkingEntity {
   ): ConflictChanges {
     const first = added.find((event) => this.isReceived(event));
     const { isOutdated, state, context } = this;
-    const input = { ...this.subject(type), added, isOutdated, copies: state.copies, stable: context.stable };
+    const seen = context.data.entity(this.key)?.state.seen ?? emptyVector;
+    const base = this.outdatedStart && { ...this.outdatedStart, applied: seen };
+    const input = { ...this.subject(type), added, isOutdated, base, copies: state.copies, stable: context.stable };
     const changes =
       this.preparedChanges(type, added, copies) ?? this.answer(findConflictsAgain(input), first);
     this.conflicts.replace(type, copies, changes.conflicts);
@@ -308,6 +314,7 @@ export class WorkingEntity {
     type: EntityType,
     added: readonly Event[],
   ): { readonly start: EntityState; readonly events: readonly Event[] } {
+    if (this.outdatedStart) return { start: this.outdatedStart.state, events: added };
     // Events that have seen everything make the current state a checkpoint.
     if (
       canRebuildFrom(type, { state: this.state, known: this.state.seen }, added) &&
@@ -322,10 +329,26 @@ export class WorkingEntity {
         throw new Missing({ kind: 'rebuild', entity: this.entity, dot: unprepared.dot });
     };
     prepare(this.state.events - start.events);
-    const events = [...this.eventsAbove(start.seen), ...added];
-    if (canRebuildFrom(type, checkpoint, events)) return { start, events };
+    const above = this.eventsAbove(start.seen);
+    const events = [...above, ...added];
+    if (this.isComplete(start, above) && canRebuildFrom(type, checkpoint, events)) return { start, events };
     prepare(this.state.events);
-    return { start: emptyEntity, events: [...this.eventsAbove(emptyVector), ...added] };
+    const { base, events: logged } = this.wholeLog();
+    return { start: base.state, events: [...logged, ...added] };
+  }
+
+  /** The base, and the applied events above it. The base is read last: it has the events that were deleted meanwhile. @throws Missing */
+  private wholeLog(): { readonly base: Checkpoint; readonly events: readonly Event[] } {
+    const isWhole = this.isComplete(emptyEntity, this.eventsAbove(emptyVector));
+    const base = isWhole ? emptyCheckpoint : this.context.data.base(this.key);
+    if (!base) throw new Missing({ kind: 'base', entity: this.entity });
+    const events = this.eventsAbove(base.state.seen);
+    if (!this.isComplete(base.state, events)) throw new Missing({ kind: 'lost', entity: this.entity });
+    return { base, events };
+  }
+
+  private isComplete(start: EntityState, above: readonly Event[]): boolean {
+    return start.events + above.length >= this.state.events;
   }
 
   /** @throws Missing */

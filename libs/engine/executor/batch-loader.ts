@@ -13,6 +13,7 @@ import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.j
 import { LogUnavailable, type BatchRows, type StateRow } from '../ports/event-log.js';
 import type { BatchContext, Missing } from '../batch/batch-context.js';
 import { BatchData } from '../batch/batch-data.js';
+import { entityQuarantined } from '../batch/batch-result.js';
 import type { PreparedConflicts } from '../batch/conflict-changes.js';
 import type { ClockGuard } from './clock-guard.js';
 import type { CachedEntity, EntityCache } from '../shard/entity-cache.js';
@@ -25,7 +26,9 @@ import { partsOf } from '../shard/prepared-command.js';
 import { isRevocable } from '../shard/escrow-fields.js';
 import { eventsOf, middleOf, type Work } from './work-items.js';
 import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
-import { decodeStoredState } from '../shard/decode-stored-state.js';
+import { typeNamed } from '../shard/committed-entities.js';
+import { decodeStoredState, storedBase } from '../shard/decode-stored-state.js';
+import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import { memoryOfEvent } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -207,6 +210,14 @@ export class BatchLoader {
       data.addCheckpoint(key, await this.parts.checkpoints.latest(need.entity));
       return;
     }
+    if (need.kind === 'base') {
+      const base = await storedBase(this.context.log, need.entity, typeNamed(need.entity.type, this.context.types));
+      return base.state.isOutdated ? data.markUnreadable(key, entityQuarantined(need.entity)) : data.addBase(key, base);
+    }
+    if (need.kind === 'lost') {
+      assert(!data.isUnreadable(key), 'an entity that cannot be read is not rebuilt');
+      return data.markUnreadable(key, reportGap(this.context.telemetry, new EventsMissing(`events of ${key}`)));
+    }
     const cached = data.entity(key);
     // The new tail replaces the one before, which other events of the batch need.
     const before = data.tailAbove(key) ?? cached?.tailAbove;
@@ -224,7 +235,7 @@ export class BatchLoader {
       stored.map(({ event }) => event),
       state.seen,
     );
-    if (hasUnreadable(type, applied)) return data.markUnreadable(key);
+    if (hasUnreadable(type, applied)) return data.markUnreadable(key, entityQuarantined(need.entity));
     data.addTail(key, above, applied);
   }
 

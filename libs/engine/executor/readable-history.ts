@@ -1,3 +1,4 @@
+import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
@@ -15,8 +16,16 @@ export function hasUnreadable(type: EntityType | undefined, applied: readonly Ev
  *
  * @throws OperatingError entity_quarantined
  */
-export function checkReadable(type: EntityType, { id }: EntityRef, applied: readonly Event[]): void {
-  if (!hasUnreadable(type, applied)) return;
-  const detail = `${type.name}/${id} has changes that only a later release can read; deploy that release again`;
-  throw new OperatingError('entity_quarantined', detail);
+export function checkReadable(type: EntityType, entity: EntityRef, applied: readonly Event[]): void {
+  if (hasUnreadable(type, applied)) throw unreadable(entity);
+}
+
+/** The same for the events in a base. @throws OperatingError entity_quarantined */
+export function checkReadableBase(entity: EntityRef, base: Checkpoint): void {
+  if (base.state.isOutdated) throw unreadable(entity);
+}
+
+function unreadable({ type, id }: EntityRef): OperatingError {
+  const detail = `${type}/${id} has changes that only a later release can read; deploy that release again`;
+  return new OperatingError('entity_quarantined', detail);
 }

@@ -8,13 +8,15 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { EventLog, UnappliedRow } from '../ports/event-log.js';
+import { lastDeletedVector, type LastDeleted } from '../ports/retention-log.js';
+import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { SeqRange } from '../runtime/recent-events.js';
 import type { ChangeNotice } from '../ports/service.js';
 import type { FeedEventCache } from './feed-event-cache.js';
 import type { Reader } from '../reads/reader.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { Sessions } from '../reads/sessions.js';
-import { isStorageError } from '../runtime/errors.js';
+import { isStorageError, mapStorageErrors } from '../runtime/errors.js';
 import { mapEntryBytes, memoryOf } from '../runtime/memory-size.js';
 import type { CommittedValue } from '../shard/committed-entities.js';
 import { toUndecided, type UndecidedEvent } from '../shard/strong-shard.js';
@@ -94,7 +96,8 @@ export class ChangeFeed {
    * Runs until `stop` is called.
    *
    * @param after position to resume from, or `beginning`; absent: only new changes
-   * @throws OperatingError invalid_session if the position was not issued by this system
+   * @throws OperatingError invalid_session if the position was not issued by this system; position_expired if changes after
+   *   it were deleted, also while the feed runs; EventsMissing
    */
   async run(after: string | undefined): Promise<void> {
     const removeFeed = this.parts.followed.addFeed((shard, actor) => this.deliveredSeq(shard, actor));
@@ -117,6 +120,7 @@ export class ChangeFeed {
       this.delivered.set(shard, new Map(vector));
       this.uncheckedStart.set(shard, vector);
     }
+    if (after !== undefined) this.checkNotExpired(await mapStorageErrors(() => this.context.log.lastDeleted()));
     this.start.resolve(this.position());
     while (!this.stopped) {
       const hasDelivered = await this.deliverAll();
@@ -124,6 +128,25 @@ export class ChangeFeed {
       await this.context.progress.next(this.context.timing.feedPollMillis);
       await this.parts.cursors.readOthers(0);
     }
+  }
+
+  /** @throws OperatingError position_expired */
+  private checkNotExpired(deleted: readonly LastDeleted[]): void {
+    const { type: wanted } = this.filter;
+    for (const { shard, type, dot } of deleted) {
+      if (type !== (wanted ?? type) || dot.seq <= this.deliveredSeq(shard, dot.actor)) continue;
+      const detail = `Changes of ${type} after the position were deleted. Follow from now on, and list the entities again.`;
+      throw new OperatingError('position_expired', detail);
+    }
+  }
+
+  /** Passes a gap in a stream if only events of other types were deleted there. @throws OperatingError position_expired; EventsMissing */
+  private async passGap(shard: number, actor: Actor, lastMissing: number): Promise<void> {
+    const deleted = await this.context.log.lastDeleted(shard);
+    this.checkNotExpired(deleted);
+    const dot = { actor, seq: lastMissing };
+    if (includes(lastDeletedVector(deleted), dot)) return this.markDelivered(shard, { dot });
+    throw reportGap(this.context.telemetry, new EventsMissing(`event ${formatDot(dot, shard)}`));
   }
 
   private cursorsAt(position: string | undefined): SessionCursors {
@@ -155,8 +178,15 @@ export class ChangeFeed {
     for (const [actor, upTo] of behind) {
       const from = this.deliveredSeq(shard, actor) + 1;
       const to = Math.min(upTo, from + stepEventsMax - 1);
-      for (const { event } of await this.eventsOf(shard, actor, { from, to })) {
+      const events = await this.eventsOf(shard, actor, { from, to });
+      const lastMissing = Math.min(upTo, (events[0]?.event.dot.seq ?? Infinity) - 1);
+      if (lastMissing >= from) {
+        await this.passGap(shard, actor, lastMissing);
+        hasDelivered = true;
+      }
+      for (const { event } of events) {
         if (this.stopped) return true;
+        if (event.dot.seq > upTo || event.dot.seq !== this.deliveredSeq(shard, actor) + 1) break;
         const isApplied = !unapplied.has(dotKey(event.dot)) && this.knowsTypeOf(event);
         if (applied && (!isApplied || this.passesFilter(event)) && this.rewind(shard, applied)) return true;
         if (isApplied && !(await this.areDependenciesDelivered(event, view))) break;
@@ -324,7 +354,7 @@ export class ChangeFeed {
     if (ofShard?.size === 0) this.skipped.delete(shard);
   }
 
-  private markDelivered(shard: number, { dot }: Event): void {
+  private markDelivered(shard: number, { dot }: Pick<Event, 'dot'>): void {
     const delivered = this.delivered.get(shard) ?? new Map<Actor, number>();
     delivered.set(dot.actor, dot.seq);
     this.delivered.set(shard, delivered);

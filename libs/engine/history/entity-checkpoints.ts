@@ -39,7 +39,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { KnownTypes } from '../declarations/known-types.js';
 import type { Checkpoints } from '../executor/batch-loader.js';
-import { eventPages, storedCheckpoint } from './entity-events.js';
+import { eventPages, eventsOf, fromBase, storedCheckpoint } from './entity-events.js';
 
 export interface EntityCheckpointsParts {
   readonly workQueue: Pick<WorkQueue, 'replay' | 'stateOf'>;
@@ -150,7 +150,7 @@ export class EntityCheckpoints implements Checkpoints {
     const prepared = this.prepared.get(entityKey(entity));
     return prepared && knownTypes.hashOf(prepared.type) === knownTypes.hashOf(type)
       ? prepared.checkpoint
-      : storedCheckpoint(this.context, entity, type);
+      : storedCheckpoint(this.context, { entity, type }, emptyCheckpoint);
   }
 
   /** The conflicts of the pending events of an entity, if a batch could not find them. */
@@ -335,25 +335,24 @@ export class EntityCheckpoints implements Checkpoints {
       { state: target.current, events: target.pending },
       2 * limits.checkpointEvents,
     );
-    const steps = advanceCheckpoint(
-      type,
-      await storedCheckpoint(this.context, entity, type),
-      target,
-      pageSize,
-    );
-    for (let step = steps.next(); !this.checks.isStopping;) {
-      if (step.done) return { type, checkpoint: step.value };
-      const { above, limit } = step.value;
-      const events = await this.read(shard, entity, above, limit);
-      checkReadable(
-        type,
-        entity,
-        events.filter(({ dot }) => includes(target.current.seen, dot)),
-      );
-      step = steps.next(events);
-      await sleep(clock, 0);
-    }
-    return undefined;
+    const logged = { type, entity, shard, present: target.current, deadlineMillis: Infinity };
+    return fromBase(this.context, logged, async (base) => {
+      const from = await storedCheckpoint(this.context, logged, base);
+      const steps = advanceCheckpoint(type, from, target, pageSize);
+      for (let step = steps.next(); !this.checks.isStopping;) {
+        if (step.done) return { type, checkpoint: step.value };
+        const events = await eventsOf(this.context, logged)(step.value.above, step.value.limit);
+        this.context.telemetry.count('rebuild_events_read_total', { type: entity.type }, events.length);
+        checkReadable(
+          type,
+          entity,
+          events.filter(({ dot }) => includes(target.current.seen, dot)),
+        );
+        step = steps.next(events);
+        await sleep(clock, 0);
+      }
+      return undefined;
+    });
   }
 
   private async read(

@@ -1,11 +1,17 @@
-import { withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { decodeCheckpoint, emptyCheckpoint, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { covers, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { decodeCheckpoint, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import type { EntityRef, Event } from '@atoll/core/events/event.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { findGap, type Base } from '@atoll/core/retention/base.js';
 import { bytesOf } from '../executor/events-at-once.js';
+import { checkReadableBase } from '../executor/readable-history.js';
 import { sleep } from '../ports/clock.js';
+import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { decodeStored } from '../shard/decode-stored-state.js';
+import { decodeStored, storedBase } from '../shard/decode-stored-state.js';
 
 /** The first page of a history. The next ones are larger, up to `pageBytesMax`, because the size of events is not known before. */
 export const firstPageEvents = 64;
@@ -31,12 +37,65 @@ export async function* eventPages(
   }
 }
 
-/** @throws LogUnavailable */
+/** An entity whose log is read. */
+export interface LoggedEntity {
+  readonly type: EntityType;
+  readonly entity: EntityRef;
+  readonly shard: number;
+  /** Read before the events. */
+  readonly present: EntityState;
+  /** Monotonic milliseconds. */
+  readonly deadlineMillis: number;
+}
+
+/** The function must not be asked for events of the base. It throws EventsMissing, OperatingError deadline_exceeded, and LogUnavailable. */
+export function eventsOf({ log, clock }: RegionContext, logged: LoggedEntity): ReadEvents {
+  const { entity, shard, deadlineMillis } = logged;
+  let count = 0;
+  return async (above, limit) => {
+    // A short history is read also without time to wait, as the present value is.
+    if (count >= firstPageEvents && clock.monotonicMillis() >= deadlineMillis) {
+      const detail = `The history of ${entityKey(entity)} is too long to be read within the maximum wait.`;
+      throw new OperatingError('deadline_exceeded', detail);
+    }
+    const events = (await log.entityEvents(entity, shard, above, limit)).map(({ event }) => event);
+    count += events.length;
+    const gap = findGap(events, { above, limit }, logged.present.seen);
+    if (gap) throw new EventsMissing(`event ${formatDot(gap, shard)} of ${entityKey(entity)}`);
+    return events;
+  };
+}
+
+/**
+ * Runs a computation that reads the events above the base of an entity. It is repeated if events were deleted meanwhile.
+ *
+ * @throws EventsMissing; OperatingError entity_quarantined; LogUnavailable
+ */
+export async function fromBase<Result>(
+  { log, telemetry }: RegionContext,
+  { entity, type }: Pick<LoggedEntity, 'entity' | 'type'>,
+  compute: (base: Base) => Promise<Result>,
+): Promise<Result> {
+  for (let base = await storedBase(log, entity, type); ;) {
+    checkReadableBase(entity, base);
+    try {
+      return await compute(base);
+    } catch (error) {
+      if (!(error instanceof EventsMissing)) throw error;
+      const { events } = base.state;
+      base = await storedBase(log, entity, type);
+      if (base.state.events === events) throw reportGap(telemetry, error);
+    }
+  }
+}
+
+/** The stored checkpoint, or the base if that is ahead of it. @throws LogUnavailable */
 export async function storedCheckpoint(
   { log }: RegionContext,
-  entity: EntityRef,
-  type: EntityType,
+  { entity, type }: Pick<LoggedEntity, 'entity' | 'type'>,
+  base: Checkpoint,
 ): Promise<Checkpoint> {
   const row = await log.checkpoint(entity);
-  return row ? decodeStored(entity, row.state, (json) => decodeCheckpoint(type, json)) : emptyCheckpoint;
+  const stored = row && decodeStored(entity, row.state, (json) => decodeCheckpoint(type, json));
+  return stored && covers(stored.state.seen, base.state.seen) ? stored : base;
 }

@@ -1,6 +1,8 @@
 import { formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { PeerUnavailable } from '../ports/peers.js';
+import { lastDeletedVector } from '../ports/retention-log.js';
 import type { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -83,7 +85,11 @@ export class LostCommits {
   async isSameEvent(region: string, shard: number, dot: Dot): Promise<boolean | undefined> {
     const theirs = await this.hashIn(region, shard, dot);
     // Read after the event has arrived: it was committed here before any other region received it.
-    return theirs === undefined ? undefined : theirs === (await this.hashHere(shard, dot));
+    if (theirs === undefined) return undefined;
+    const own = await this.hashHere(shard, dot);
+    if (own !== undefined) return theirs === own;
+    // Only events that every region had applied are deleted.
+    return includes(lastDeletedVector(await this.context.log.lastDeleted(shard)), dot);
   }
 
   /** The hash of an event that another region stores, if it has the signature of the event's region. @throws PeerUnavailable */

@@ -8,6 +8,7 @@ import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { EntityIndexes } from './entity-indexes.js';
 import type { EntityRow, FoundState, ListedRow } from './entity-row.js';
+import type { RetentionLog } from './retention-log.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
@@ -58,7 +59,7 @@ export type StateRow = Omit<EntityRow, 'value'>;
 
 /**
  * The state of an entity after its oldest events, so that it can be rebuilt without them. It can be deleted at any time:
- * the events remain.
+ * the base of the entity and the events above it remain.
  */
 export interface CheckpointRow extends StateRow {
   /** Number of events in the state. */
@@ -294,7 +295,7 @@ export interface ArrivalPage {
  * Unless stated otherwise, methods throw `LogUnavailable`. Those that read states or events of entities throw `ServerUnchecked`
  * between a start of the server and `RegionDatabase.confirm`.
  */
-export interface EventLog extends EntityIndexes {
+export interface EventLog extends EntityIndexes, RetentionLog {
   readonly identity: RegionIdentity;
 
   /**
@@ -398,9 +399,9 @@ export interface EventLog extends EntityIndexes {
   saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
   /** For people: all stored events of an entity, also discarded ones, the latest arrival first. */
   entityHistory(entity: EntityRef, shard: number, page: ArrivalPage): Promise<readonly ArrivedEvent[]>;
-  /** Committed events of one actor in one shard, in order. */
+  /** Committed events of one actor in one shard, in order. Deleted ones leave gaps. */
   range(range: EventRange): Promise<readonly StoredEvent[]>;
-  /** The same as encoded bytes. */
+  /** The same as encoded bytes, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */
   rangeBytes(range: EventRange): Promise<readonly EventBytes[]>;
 
   /**

@@ -52,6 +52,7 @@ export type CounterName =
   | 'duplicate_events_total'
   | 'rebuilds_total'
   | 'rebuild_events_read_total'
+  | 'log_gaps_total'
   | 'batches_fenced_total'
   | 'shards_taken_over_total'
   | 'commit_unknown_total'

@@ -3,14 +3,18 @@ import {
   covers,
   includes,
   intersection,
+  union,
   withoutDots,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { PeriodChanges, type Period } from '@atoll/core/entity/period-changes.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { Base } from '@atoll/core/retention/base.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
-import { eventPages } from '../history/entity-events.js';
+import { eventPages, eventsOf, fromBase, type LoggedEntity } from '../history/entity-events.js';
+import { historyDeleted, replayEntity } from '../history/replay-entity.js';
 import { sleep } from '../ports/clock.js';
 import type { StateRow } from '../ports/event-log.js';
 import type { ChangedEntity, ChangedPage, ChangedQuery, Moment, ShardDot } from '../ports/past.js';
@@ -19,7 +23,6 @@ import { memoryOf } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
-import { eventsOf, pastState, type LoggedEntity } from './past-state.js';
 import type { Reader } from './reader.js';
 import { TimeCut } from './time-cut.js';
 
@@ -44,8 +47,8 @@ export class PastReads {
 
   /** @see RegionService.readPast */
   async read(entity: EntityRef, moment: Moment, options: ReadOptions): Promise<ReadOutcome> {
-    const { clock, log, userTypes } = this.context;
-    const { reader, entities, cursors } = this.parts;
+    const { clock, userTypes } = this.context;
+    const { reader, entities } = this.parts;
     if (options.level?.kind === 'strong')
       throw new OperatingError('level_not_available', 'The past is not read at level strong. Use quorum.');
     const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
@@ -54,11 +57,7 @@ export class PastReads {
     const type = typeNamed(entity.type, userTypes);
     const shard = entities.shardOf(entity);
     const logged = { type, entity, shard, present: await entities.stateOf(entity), deadlineMillis };
-    const upTo =
-      'before' in moment
-        ? await this.contextOf(logged, moment.before)
-        : await new TimeCut(log, cursors, moment.atMillis).of(shard, logged.present.seen);
-    const state = await pastState(this.context, logged, upTo);
+    const state = await this.stateAfter(logged, await this.eventsUntil(logged, moment));
     const value = entities.valueOf(type, state, shard);
     return {
       entity,
@@ -97,10 +96,25 @@ export class PastReads {
     return { entities, next: undefined };
   }
 
-  /** What the region of an event had applied when it created the event. @throws OperatingError event_not_found */
-  private async contextOf(logged: LoggedEntity, { dot, shard }: ShardDot): Promise<VersionVector> {
+  private async stateAfter(logged: LoggedEntity, upTo: VersionVector): Promise<EntityState> {
+    return covers(upTo, logged.present.seen) ? logged.present : replayEntity(this.context, logged, upTo);
+  }
+
+  /** @throws OperatingError event_not_found, history_deleted */
+  private async eventsUntil(logged: LoggedEntity, moment: Moment): Promise<VersionVector> {
+    const { context } = this;
+    const { entity, shard, present } = logged;
+    if ('before' in moment) return fromBase(context, logged, (base) => this.contextOf(logged, moment.before, base));
+    const cut = await new TimeCut(context.log, this.parts.cursors, moment.atMillis).of(shard, present.seen);
+    if (covers(cut, present.seen)) return cut;
+    return fromBase(context, logged, async (base) => withBase(entity, base, { cut, millis: moment.atMillis }));
+  }
+
+  /** What the region of an event had applied when it created the event. @throws OperatingError event_not_found, history_deleted */
+  private async contextOf(logged: LoggedEntity, { dot, shard }: ShardDot, base: Base): Promise<VersionVector> {
     const { entity, present } = logged;
     const isApplied = shard === logged.shard && includes(present.seen, dot);
+    if (isApplied && includes(base.state.seen, dot)) throw historyDeleted(entity, base);
     const events = isApplied ? await eventsOf(this.context, logged)(withoutDots(present.seen, [dot]), 1) : [];
     const event = events.find((one) => sameDot(one.dot, dot));
     if (event) return event.context;
@@ -128,18 +142,21 @@ export class PastReads {
   private async describe(
     logged: LoggedEntity,
     period: Period,
-    start: VersionVector,
+    cut: VersionVector,
   ): Promise<ChangedEntity | undefined> {
     const { type, entity, shard, present } = logged;
     const { entities } = this.parts;
     const now = { entity, shard, value: entities.valueOf(type, present, shard), seen: present.seen };
     try {
-      const changes = new PeriodChanges(period, present, start);
-      for await (const page of eventPages(this.context, eventsOf(this.context, logged), start))
-        for (const event of page) changes.add(event);
-      const summary = changes.summary();
+      const summary = await fromBase(this.context, logged, async (base) => {
+        const start = withBase(entity, base, { cut, millis: period.sinceMillis - 1 });
+        const changes = new PeriodChanges(period, present, start);
+        for await (const page of eventPages(this.context, eventsOf(this.context, logged), start))
+          for (const event of page) changes.add(event);
+        return changes.summary();
+      });
       if (summary === undefined) return undefined;
-      const earlier = await pastState(this.context, logged, intersection(summary.earlier, present.seen));
+      const earlier = await this.stateAfter(logged, intersection(summary.earlier, present.seen));
       return { ...now, past: { summary, value: entities.valueOf(type, earlier, shard) } };
     } catch (error) {
       // One entity must not hide the following ones.
@@ -147,4 +164,19 @@ export class PastReads {
       return { ...now, past: error };
     }
   }
+}
+
+/**
+ * Adds the deleted events of an entity to a cut at a time, which can lack them.
+ *
+ * @param base read after the cut was made
+ * @throws OperatingError history_deleted
+ */
+function withBase(
+  entity: EntityRef,
+  base: Base,
+  { cut, millis }: { readonly cut: VersionVector; readonly millis: number },
+): VersionVector {
+  if (base.state.events > 0 && millis < base.untilMillis) throw historyDeleted(entity, base);
+  return union(cut, base.known);
 }

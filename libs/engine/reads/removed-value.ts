@@ -4,6 +4,7 @@ import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
+import { findGap } from '@atoll/core/retention/base.js';
 import type { ConflictRow, EventLog } from '../ports/event-log.js';
 
 /** Events that one read computes a value from. More would delay the other requests of the process. */
@@ -12,7 +13,8 @@ const eventsMax = 5_000;
 /**
  * The value of the entity in the region that deleted it, at that moment. Computed from the log, so all regions return the same.
  *
- * @returns `undefined` if the conflict is not about a delete, the entity did not exist, or it has more than `eventsMax` events
+ * @returns `undefined` if the conflict is not about a delete, the entity did not exist, it has more than `eventsMax` events, or
+ *   some were deleted
  * @throws LogUnavailable
  */
 export async function removedValue(
@@ -27,5 +29,6 @@ export async function removedValue(
   );
   if (deletion === undefined || events.length > eventsMax) return undefined;
   const before = events.filter(({ dot }) => includes(deletion.context, dot));
+  if (findGap(before, { above: emptyVector, limit: Infinity }, deletion.context)) return undefined;
   return entityValue(type, rebuildFromLog(type, before));
 }

@@ -80,6 +80,13 @@ export class PublishQueue {
     this.ended(run, to);
   }
 
+  /** The events of the shard up to `seq` are not sent. */
+  skip(run: PublishRun, seq: number): void {
+    this.ended(run, run.to);
+    const progress = this.current(run);
+    if (progress) progress.next = seq < run.to ? Math.min(progress.next, seq + 1) : Math.max(progress.next, seq + 1);
+  }
+
   failed(run: PublishRun): void {
     this.ended(run, run.from - 1);
   }

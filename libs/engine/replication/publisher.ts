@@ -1,3 +1,5 @@
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { packEvents, packOverheadBytes } from '@atoll/core/events/event-pack.js';
 import { entityKey, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
@@ -5,11 +7,13 @@ import type { ShardState } from '../shard/shard-state.js';
 import { Signal } from '../runtime/signal.js';
 import type { Limits } from '../ports/limits.js';
 import { sleep } from '../ports/clock.js';
+import { lastDeletedVector } from '../ports/retention-log.js';
 import { TransportUnavailable, type OutgoingRecord } from '../ports/transport.js';
 import type { OriginProofs } from './origin-proofs.js';
 import { PublishQueue, type PublishRange, type PublishRun } from './publish-queue.js';
 import { RecentEvents, type SeqRange } from '../runtime/recent-events.js';
 import { isStorageError } from '../runtime/errors.js';
+import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { PeerTracker } from './peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -214,11 +218,12 @@ export class Publisher {
       const covered: PublishRange[] = [];
       for (const range of ranges) {
         const events = await this.eventsOf(range);
+        if (events.length === 0) await this.skipGap(cluster, range);
         const sent = { ...range, to: range.from + events.length - 1 };
         packed.push(...this.recordsOf(sent, events));
         covered.push(sent);
       }
-      await transport.publish(cluster.region, connection, this.withProofs(packed));
+      if (packed.length > 0) await transport.publish(cluster.region, connection, this.withProofs(packed));
       if (cluster.failures > 0) cluster.reconnectedAtMillis = this.context.clock.monotonicMillis();
       cluster.failures = 0;
       for (const [index, range] of ranges.entries())
@@ -236,6 +241,15 @@ export class Publisher {
         Math.min(timing.retryMillis * 2 ** Math.min(cluster.failures, 8), timing.retryMillisMax),
       );
     }
+  }
+
+  /** The log lacks the first event of a run. Every region has the events up to the last deleted one. @throws LogUnavailable */
+  private async skipGap({ queue }: Cluster, run: PublishRun): Promise<void> {
+    const { log, telemetry } = this.context;
+    const dot = { actor: log.identity.actor, seq: run.from };
+    const deleted = seqOf(lastDeletedVector(await log.lastDeleted(run.shard)), dot.actor);
+    if (deleted < dot.seq) reportGap(telemetry, new EventsMissing(`event ${formatDot(dot, run.shard)}`));
+    queue.skip(run, Math.max(deleted, dot.seq));
   }
 
   /** Fewer events than planned may have been read from the log. The rest is sent again. */

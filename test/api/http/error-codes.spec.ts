@@ -101,6 +101,19 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   wrong_region: () => get('/v1/entities/cart/none', { 'atoll-expect-region': 'eu' }),
   conflict_not_found: () => get('/v1/conflicts/none'),
   event_not_found: () => get('/v1/entities/cart/none/past?before=us~1:0:1'),
+  async history_deleted() {
+    const { body } = await patch('reused', { coupon: 'C' });
+    const entity = { type: 'cart', id: 'reused' };
+    const { bases, entities } = apiServers.databases.get('us')!;
+    const { shard, state } = entities.get('cart/reused')!;
+    bases.set('cart/reused', { entity, shard, events: 1, state: `{"known":{},"state":${state},"untilMillis":1}` });
+    return get(`/v1/entities/cart/reused/past?before=${body.dot}`).finally(() => bases.clear());
+  },
+  position_expired() {
+    const { lastDeleted } = apiServers.databases.get('us')!.shard(0);
+    lastDeleted.set('', { shard: 0, type: 'cart', dot: { actor: 'us~1', seq: 1 }, untilMillis: 1 });
+    return get('/v1/changes?after=beginning').finally(() => lastDeleted.clear());
+  },
   page_of_other_region: () => get('/v1/conflicts?after=eu.1.id'),
   index_not_ready() {
     const database = apiServers.databases.get('us')!;

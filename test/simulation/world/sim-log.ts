@@ -142,8 +142,22 @@ export class SimLog implements EventLog {
     this.call(() => this.inner.dropMutations(...args));
   readonly mutationHorizonMillis: EventLog['mutationHorizonMillis'] = () =>
     this.call(() => this.inner.mutationHorizonMillis());
+  readonly bases: EventLog['bases'] = (...args) => this.afterDeletions(() => this.inner.bases(...args));
+  readonly deleteEvents: EventLog['deleteEvents'] = (...args) => this.call(() => this.inner.deleteEvents(...args));
+  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) => this.call(() => this.inner.deleteDiscarded(...args));
+  readonly lastDeleted: EventLog['lastDeleted'] = (...args) => this.afterDeletions(() => this.inner.lastDeleted(...args));
+  readonly marks: EventLog['marks'] = (...args) => this.call(() => this.inner.marks(...args));
+  readonly addMark: EventLog['addMark'] = (...args) => this.call(() => this.inner.addMark(...args));
+  readonly entitiesIn: EventLog['entitiesIn'] = (...args) => this.call(() => this.inner.entitiesIn(...args));
+  readonly retentionProgress: EventLog['retentionProgress'] = (...args) => this.call(() => this.inner.retentionProgress(...args));
+  readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) => this.call(() => this.inner.saveRetentionProgress(...args));
   readonly checkWritable: EventLog['checkWritable'] = () => this.call(() => this.inner.checkWritable());
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
+
+  /** Draws no latency in a database that has all its events, so that the other random numbers of such a run stay as they are. */
+  private afterDeletions<T>(read: () => Promise<T>): Promise<T> {
+    return this.database.memory.bases.size > 0 ? this.call(read) : read();
+  }
 
   /** The only call whose outcome can be unknown. */
   commit(

@@ -5,60 +5,33 @@ import {
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { advanceCheckpoint, discardsSomething, emptyCheckpoint } from '@atoll/core/entity/checkpoint.js';
+import { advanceCheckpoint, discardsSomething, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import type { Base } from '@atoll/core/retention/base.js';
 import { eventsAtOnce } from '../executor/events-at-once.js';
 import { checkReadable } from '../executor/readable-history.js';
-import { eventPages, firstPageEvents, storedCheckpoint, type ReadEvents } from '../history/entity-events.js';
 import { sleep } from '../ports/clock.js';
 import { memoryOfEvents } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
-
-/** An entity whose log a request reads. */
-export interface LoggedEntity {
-  readonly type: EntityType;
-  readonly entity: EntityRef;
-  readonly shard: number;
-  readonly present: EntityState;
-  /** Monotonic milliseconds. */
-  readonly deadlineMillis: number;
-}
-
-/** The function throws OperatingError deadline_exceeded, and LogUnavailable. */
-export function eventsOf(
-  { log, clock }: RegionContext,
-  { entity, shard, deadlineMillis }: LoggedEntity,
-): ReadEvents {
-  let count = 0;
-  return async (above, limit) => {
-    // A short history is read also without time to wait, as the present value is.
-    if (count >= firstPageEvents && clock.monotonicMillis() >= deadlineMillis) {
-      const detail = `The history of ${entityKey(entity)} is too long to be read within the maximum wait.`;
-      throw new OperatingError('deadline_exceeded', detail);
-    }
-    const stored = await log.entityEvents(entity, shard, above, limit);
-    count += stored.length;
-    return stored.map(({ event }) => event);
-  };
-}
+import { eventPages, eventsOf, firstPageEvents, fromBase, storedCheckpoint, type LoggedEntity, type ReadEvents } from './entity-events.js';
 
 /**
- * The state of an entity after some of its events, as a region computes it that has only these.
+ * The state of an entity after some of its events, as a region computes it that has only these. Starts from its base.
  *
  * @param upTo applied events. One whose causes are missing is left out: a wrong clock can give it an earlier timestamp than theirs
- * @throws OperatingError deadline_exceeded, too_large, entity_quarantined; LogUnavailable
+ * @param usesCheckpoint false: it reads all events above the base
+ * @throws OperatingError history_deleted, deadline_exceeded, too_large, entity_quarantined; EventsMissing; LogUnavailable
  */
-export async function pastState(
+export function replayEntity(
   context: RegionContext,
   logged: LoggedEntity,
   upTo: VersionVector,
+  { usesCheckpoint } = { usesCheckpoint: true },
 ): Promise<EntityState> {
   const { type, entity, present } = logged;
-  if (covers(upTo, present.seen)) return present;
   const readStored = eventsOf(context, logged);
   const read: ReadEvents = async (above, limit) => {
     const stored = await readStored(above, limit);
@@ -66,10 +39,23 @@ export async function pastState(
     checkReadable(type, entity, events);
     return events;
   };
-  const first = await read(emptyVector, firstPageEvents);
-  if (first.length < firstPageEvents) return rebuildFromLog(type, first);
-  const pageSize = eventsAtOnce(type, { state: present, events: first }, 2 * context.limits.checkpointEvents);
-  return (await inSteps(context, logged, { upTo, read, pageSize })) ?? atOnce(context, logged, read);
+  return fromBase(context, logged, async (base) => {
+    // A base or a checkpoint lacks what the events that it considered have removed.
+    if (!covers(upTo, base.known)) throw historyDeleted(entity, base);
+    const first = await read(base.state.seen, firstPageEvents);
+    if (first.length < firstPageEvents) return rebuildFromLog(type, first, base.state);
+    const pageSize = eventsAtOnce(type, { state: present, events: first }, 2 * context.limits.checkpointEvents);
+    const stored = usesCheckpoint ? await storedCheckpoint(context, logged, base) : base;
+    const from = covers(upTo, stored.known) ? stored : base;
+    const state = await inSteps(context, logged, { from, upTo, read, pageSize });
+    return state ?? atOnce(context, logged, read, base);
+  });
+}
+
+export function historyDeleted(entity: EntityRef, { untilMillis }: Base): OperatingError {
+  const since = new Date(untilMillis).toISOString();
+  const detail = `The history of ${entityKey(entity)} reaches back to ${since}. Earlier events were deleted.`;
+  return new OperatingError('history_deleted', detail);
 }
 
 /**
@@ -80,12 +66,9 @@ export async function pastState(
  */
 async function inSteps(
   context: RegionContext,
-  { type, entity, present }: LoggedEntity,
-  { upTo, read, pageSize }: { upTo: VersionVector; read: ReadEvents; pageSize: number },
+  { type, present }: LoggedEntity,
+  { from, upTo, read, pageSize }: { from: Checkpoint; upTo: VersionVector; read: ReadEvents; pageSize: number },
 ): Promise<EntityState | undefined> {
-  const stored = await storedCheckpoint(context, entity, type);
-  // A checkpoint lacks what the events that it considered have removed.
-  const from = covers(upTo, stored.known) ? stored : emptyCheckpoint;
   const copies = new Map(
     [...present.copies].map(([key, dots]) => [key, dots.filter((dot) => includes(upTo, dot))]),
   );
@@ -107,10 +90,11 @@ async function atOnce(
   context: RegionContext,
   { type, entity }: LoggedEntity,
   read: ReadEvents,
+  { state: start }: Base,
 ): Promise<EntityState> {
   const events: Event[] = [];
   let bytes = 0;
-  for await (const page of eventPages(context, read, emptyVector)) {
+  for await (const page of eventPages(context, read, start.seen)) {
     bytes += memoryOfEvents(page);
     if (bytes > context.limits.historyBytesMax / 2) {
       const detail = `The past of ${entityKey(entity)} needs all its events at once, and they exceed the memory for histories.`;
@@ -118,5 +102,5 @@ async function atOnce(
     }
     for (const event of page) events.push(event);
   }
-  return rebuildFromLog(type, events);
+  return rebuildFromLog(type, events, start);
 }

@@ -1,0 +1,108 @@
+import { decodeVector, encodeVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import type { Mark, OwnedShard, StreamPart } from '@atoll/engine/ports/retention-log.js';
+import type { Connections } from '../connections.js';
+import { int8Array } from '../protocol/binary-array.js';
+import type { Statement } from '../protocol/binary-query.js';
+import { isOwner } from './deletions.js';
+
+const newestNumber = '(select coalesce(max(number), 0) from atoll.mark where shard = $1::int2)';
+
+const readMarks: Statement = {
+  name: 'atoll_marks',
+  text: `
+    select mark.cursors::text, mark.created_millis
+    from unnest($2::int8[]) with ordinality as wanted (age, at)
+    left join atoll.mark on mark.shard = $1::int2 and mark.number = ${newestNumber} - wanted.age
+    order by wanted.at`,
+};
+
+export async function marks(
+  connections: Connections,
+  shard: number,
+  ages: readonly number[],
+): Promise<readonly (Mark | undefined)[]> {
+  const rows = await connections.run(readMarks, [shard, int8Array([...ages])]);
+  return rows.map(([cursors, createdMillis]) =>
+    cursors === null ? undefined : { cursors: readVector(cursors), createdMillis: Number(createdMillis) },
+  );
+}
+
+const insertMark: Statement = {
+  name: 'atoll_add_mark',
+  text: `
+    with added as (
+      insert into atoll.mark (shard, number, cursors, created_millis)
+      select $1::int2, ${newestNumber} + 1, $3::json, $4::int8 where ${isOwner}
+      on conflict do nothing returning number
+    )
+    delete from atoll.mark where shard = $1::int2 and number < (select number from added) - $5::int8`,
+};
+
+export async function addMark(
+  connections: Connections,
+  { shard, ownerEpoch }: OwnedShard,
+  { cursors, createdMillis }: Mark,
+  ageMax: number,
+): Promise<void> {
+  await connections.run(insertMark, [shard, ownerEpoch, vectorText(cursors), createdMillis, ageMax]);
+}
+
+const readEntities: Statement = {
+  name: 'atoll_entities_in',
+  text: `
+    select distinct entity_id from atoll.event
+    where shard = $1::int2 and actor = (select actor.id from atoll.actor where actor.name = $2)
+      and seq between $3::int8 and $4::int8 and entity_type = $5
+    order by entity_id`,
+};
+
+export async function entitiesIn(
+  connections: Connections,
+  { shard, actor, from, to }: StreamPart,
+  type: string,
+): Promise<readonly string[]> {
+  return (await connections.run(readEntities, [shard, actor, from, to, type])).map(([id]) => id as string);
+}
+
+const readProgress: Statement = {
+  name: 'atoll_retention_progress',
+  text: 'select entity_type, cursors::text from atoll.retention_progress where shard = $1::int2',
+};
+
+export async function retentionProgress(
+  connections: Connections,
+  shard: number,
+): Promise<ReadonlyMap<string, VersionVector>> {
+  const rows = await connections.run(readProgress, [shard]);
+  return new Map(rows.map(([type, cursors]) => [type as string, readVector(cursors)]));
+}
+
+const upsertProgress: Statement = {
+  name: 'atoll_save_retention_progress',
+  text: `
+    insert into atoll.retention_progress (shard, entity_type, cursors)
+    select $1::int2, $3::text, $4::json where ${isOwner}
+    on conflict (shard, entity_type) do update set cursors = excluded.cursors`,
+};
+
+export async function saveRetentionProgress(
+  connections: Connections,
+  { shard, ownerEpoch }: OwnedShard,
+  type: string,
+  passed: VersionVector,
+): Promise<void> {
+  await connections.run(upsertProgress, [shard, ownerEpoch, type, vectorText(passed)]);
+}
+
+function vectorText(vector: VersionVector): string {
+  return JSON.stringify(encodeVector(vector));
+}
+
+function readVector(text: unknown): VersionVector {
+  const vector = decodeVector(parseJson(text as string) as Json);
+  assert(vector !== undefined, 'a stored version vector is an object of seqs');
+  return vector;
+}

@@ -1,0 +1,89 @@
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import { emptyVector, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
+
+/** A write with it has no effect if the shard has another owner, or a start of the database server is not checked yet. */
+export interface OwnedShard {
+  readonly shard: number;
+  readonly ownerEpoch: number;
+}
+
+/** A new base of an entity, which replaces its oldest events (PROTOCOL §16). */
+export interface BaseChange {
+  readonly entity: EntityRef;
+  /** Canonical JSON. */
+  readonly base: string;
+  /** Number of events in the base. */
+  readonly events: number;
+  /** Number of events in the base that it replaces; 0 for the first one. */
+  readonly eventsBefore: number;
+  /** The events in the base. */
+  readonly upTo: VersionVector;
+  /** Those of them that stay in the log. */
+  readonly kept: readonly Dot[];
+  /** See `Base`. */
+  readonly untilMillis: number;
+}
+
+/** The last event of a type in one stream that may be deleted. All later ones of the type are stored. */
+export interface LastDeleted {
+  readonly shard: number;
+  readonly type: string;
+  readonly dot: Dot;
+  /** The latest `untilMillis` of the bases that have raised it. */
+  readonly untilMillis: number;
+}
+
+/** The stored cursors of a shard, at a time when its previous mark was stable. */
+export interface Mark {
+  readonly cursors: VersionVector;
+  /** By the clock of the process that made it. Milliseconds since 1970. */
+  readonly createdMillis: number;
+}
+
+/** The events `from` to `to` of one stream. */
+export interface StreamPart {
+  readonly shard: number;
+  readonly actor: Actor;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** The part of `EventLog` that deletes old events. Methods throw `LogUnavailable`. */
+export interface RetentionLog {
+  /** As `EventLog.states`, for bases. `undefined` for an entity that has all its events. */
+  bases(entities: readonly EntityRef[], bytesMaxEach: number): Promise<readonly (string | null | undefined)[]>;
+  /**
+   * Stores bases of different entities. With each it deletes its events, the conflicts that they resolved, and a checkpoint that is not
+   * ahead of it, and raises the last deleted numbers. A change has no effect if the stored base is neither the earlier nor the new one.
+   *
+   * Very many events are deleted in several transactions, of which the first one stores the bases.
+   *
+   * @returns the number of deleted events
+   */
+  deleteEvents(owner: OwnedShard, changes: readonly BaseChange[]): Promise<number>;
+  /** Deletes the discarded events of a type or of one entity within a vector. @returns their number */
+  deleteDiscarded(
+    owner: OwnedShard,
+    of: { readonly type: string; readonly id?: string },
+    upTo: VersionVector,
+  ): Promise<number>;
+  /** Ordered by shard, actor and type. @param shard absent: of all shards */
+  lastDeleted(shard?: number): Promise<readonly LastDeleted[]>;
+
+  /** @param ages 0 is the newest mark. @returns in their order; `undefined` where the shard has fewer marks */
+  marks(shard: number, ages: readonly number[]): Promise<readonly (Mark | undefined)[]>;
+  /** Adds the newest mark, and deletes those that are older than `ageMax` then. */
+  addMark(owner: OwnedShard, mark: Mark, ageMax: number): Promise<void>;
+
+  /** The ids of the entities of a type that have stored events in a part of a stream, in id order. */
+  entitiesIn(part: StreamPart, type: string): Promise<readonly string[]>;
+  /** By type: the events that retention has passed. Progress that is too low only causes events to be read again. */
+  retentionProgress(shard: number): Promise<ReadonlyMap<string, VersionVector>>;
+  saveRetentionProgress(owner: OwnedShard, type: string, passed: VersionVector): Promise<void>;
+}
+
+/** Above this vector, the streams of the rows have no gaps. @param rows of one shard */
+export function lastDeletedVector(rows: readonly LastDeleted[]): VersionVector {
+  return rows.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
+}

@@ -1,0 +1,125 @@
+import { compareDots, dotKey, type Dot } from '@atoll/core/clocks/dot.js';
+import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type {
+  BaseChange,
+  LastDeleted,
+  Mark,
+  OwnedShard,
+  RetentionLog,
+  StreamPart,
+} from '@atoll/engine/ports/retention-log.js';
+import { findSeq, type MemoryDatabase, type ShardTable } from './memory-database.js';
+
+/** The part of `MemoryEventLog` that deletes old events. */
+export class MemoryRetention implements RetentionLog {
+  constructor(protected readonly database: MemoryDatabase) {}
+
+  async bases(entities: readonly EntityRef[], bytesMaxEach: number): ReturnType<RetentionLog['bases']> {
+    return entities.map((entity) => {
+      const state = this.database.bases.get(entityKey(entity))?.state;
+      return state !== undefined && Buffer.byteLength(state) > bytesMaxEach ? null : state;
+    });
+  }
+
+  async deleteEvents(owner: OwnedShard, changes: readonly BaseChange[]): Promise<number> {
+    const table = this.tableOf(owner);
+    if (!table) return 0;
+    const { shard } = owner;
+    const { bases, checkpoints, conflicts } = this.database;
+    let deleted = 0;
+    for (const { entity, base, events, eventsBefore, upTo, kept, untilMillis } of changes) {
+      const key = entityKey(entity);
+      if (![eventsBefore, events].includes(bases.get(key)?.events ?? 0)) continue;
+      bases.set(key, { entity, shard, events, state: base });
+      if ((checkpoints.get(key)?.events ?? Infinity) <= events) checkpoints.delete(key);
+      for (const [id, conflict] of conflicts) {
+        const resolver = entityKey(conflict.entity) === key && resolvedBy(conflict.resolutions);
+        if (resolver && includes(upTo, resolver)) conflicts.delete(id);
+      }
+      const keptKeys = new Set(kept.map(dotKey));
+      deleted += removeEvents(table, entity, (dot) => includes(upTo, dot) && !keptKeys.has(dotKey(dot)));
+      for (const [actor, seq] of upTo)
+        raise(table, { shard, type: entity.type, dot: { actor, seq }, untilMillis });
+    }
+    return deleted;
+  }
+
+  async deleteDiscarded(
+    owner: OwnedShard,
+    { type, id }: { readonly type: string; readonly id?: string },
+    upTo: VersionVector,
+  ): Promise<number> {
+    const table = this.tableOf(owner);
+    if (!table) return 0;
+    let deleted = 0;
+    for (const [key, { dot, entity }] of table.discarded) {
+      if (entity.type !== type || entity.id !== (id ?? entity.id) || !includes(upTo, dot)) continue;
+      table.discarded.delete(key);
+      deleted += removeEvents(table, entity, (one) => dotKey(one) === key);
+      raise(table, { shard: owner.shard, type, dot, untilMillis: 0 });
+    }
+    return deleted;
+  }
+
+  async lastDeleted(shard?: number): Promise<readonly LastDeleted[]> {
+    const tables = shard === undefined ? this.database.shards : [this.database.shard(shard)];
+    return tables.flatMap(({ lastDeleted }) =>
+      [...lastDeleted.values()].sort(
+        (a, b) => compareDots({ ...a.dot, seq: 0 }, { ...b.dot, seq: 0 }) || compareUtf8(a.type, b.type),
+      ),
+    );
+  }
+
+  async marks(shard: number, ages: readonly number[]): Promise<readonly (Mark | undefined)[]> {
+    return ages.map((age) => this.database.shard(shard).marks.at(-1 - age));
+  }
+
+  async addMark(owner: OwnedShard, mark: Mark, ageMax: number): Promise<void> {
+    const table = this.tableOf(owner);
+    if (table) table.marks = [...table.marks, mark].slice(-1 - ageMax);
+  }
+
+  async entitiesIn({ shard, actor, from, to }: StreamPart, type: string): Promise<readonly string[]> {
+    const stream = this.database.shard(shard).events.get(actor) ?? [];
+    const part = stream.slice(findSeq(stream, from).at, findSeq(stream, to + 1).at);
+    const ids = part.flatMap(({ entity }) => (entity.type === type ? [entity.id] : []));
+    return [...new Set(ids)].sort(compareUtf8);
+  }
+
+  async retentionProgress(shard: number): Promise<ReadonlyMap<string, VersionVector>> {
+    return new Map(this.database.shard(shard).retentionProgress);
+  }
+
+  async saveRetentionProgress(owner: OwnedShard, type: string, passed: VersionVector): Promise<void> {
+    this.tableOf(owner)?.retentionProgress.set(type, passed);
+  }
+
+  private tableOf({ shard, ownerEpoch }: OwnedShard): ShardTable | undefined {
+    const table = this.database.shard(shard);
+    return table.ownerEpoch === ownerEpoch && this.database.isServerChecked ? table : undefined;
+  }
+}
+
+/** Removes stored events of an entity. @returns their number */
+export function removeEvents(table: ShardTable, entity: EntityRef, isRemoved: (dot: Dot) => boolean): number {
+  const history = table.histories.get(entityKey(entity)) ?? [];
+  const removed = history.filter(isRemoved);
+  for (const { actor, seq } of removed) {
+    const stream = table.events.get(actor) ?? [];
+    stream.splice(findSeq(stream, seq).at, 1);
+  }
+  const left = history.filter((record) => !isRemoved(record));
+  if (left.length > 0) table.histories.set(entityKey(entity), left);
+  else table.histories.delete(entityKey(entity));
+  return removed.length;
+}
+
+function raise({ lastDeleted }: ShardTable, row: LastDeleted): void {
+  const key = `${row.dot.actor} ${row.type}`;
+  const before = lastDeleted.get(key) ?? row;
+  const dot = before.dot.seq > row.dot.seq ? before.dot : row.dot;
+  lastDeleted.set(key, { ...row, dot, untilMillis: Math.max(before.untilMillis, row.untilMillis) });
+}

@@ -1,0 +1,88 @@
+import { expect, test } from 'vitest';
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import type { BaseChange } from '@atoll/engine/ports/retention-log.js';
+import { cart, storedEvent, Writer } from './fixtures.js';
+
+type Opened = () => { readonly log: EventLog };
+
+/** Events 1, 3 and 5 are of cart 1, and 2 and 4 of cart 2. The change replaces 1 and 3. */
+async function withEvents(log: EventLog) {
+  const { actor } = log.identity;
+  const events = [1, 2, 3, 4, 5].map((seq) =>
+    storedEvent({ dot: { actor, seq }, entity: cart(seq % 2 === 1 ? '1' : '2') }),
+  );
+  const writer = await Writer.of(log);
+  await writer.write({ events });
+  const owner = { shard: 0, ownerEpoch: (await log.loadShard(0)).fence.ownerEpoch };
+  const upTo = new Map([[actor, 3]]);
+  const entity = cart('1');
+  const change: BaseChange = { entity, base: '"ä"', events: 2, eventsBefore: 0, upTo, kept: [], untilMillis: 7 };
+  const range = { shard: 0, actor, from: 1, limit: 10, bytesMax: 1e9 };
+  const stored = async () => (await log.range(range)).map(({ event }) => event.dot.seq);
+  return { actor, writer, owner, change, range, stored };
+}
+
+/** Bases replace events, and only the owner of a shard writes them. */
+export function retentionContract(opened: Opened): void {
+  test('replaces events by a base, and passes on no range with a gap', async () => {
+    const { log } = opened();
+    const { actor, owner, change, range, stored } = await withEvents(log);
+    await log.saveCheckpoint({ entity: cart('1'), shard: 0, events: 2, state: '{}' });
+    expect(await log.deleteEvents(owner, [change])).toBe(2);
+    expect(await stored()).toEqual([2, 4, 5]);
+    expect(await log.bases([cart('2'), cart('1')], Infinity)).toEqual([undefined, '"ä"']);
+    expect(await log.bases([cart('1')], 1)).toEqual([null]);
+    expect(await log.checkpoint(cart('1'))).toBeUndefined();
+    expect(await log.lastDeleted()).toEqual([{ shard: 0, type: 'cart', dot: { actor, seq: 3 }, untilMillis: 7 }]);
+    expect(await log.lastDeleted(1)).toEqual([]);
+    expect(await log.rangeBytes(range)).toHaveLength(0);
+    expect(await log.rangeBytes({ ...range, from: 2 })).toHaveLength(1);
+    expect(await log.entitiesIn({ shard: 0, actor, from: 1, to: 4 }, 'cart')).toEqual(['2']);
+  });
+
+  test('leaves kept events until a later base, and a checkpoint that is ahead', async () => {
+    const { log } = opened();
+    const { actor, owner, change, stored } = await withEvents(log);
+    await log.saveCheckpoint({ entity: cart('1'), shard: 0, events: 3, state: '{}' });
+    await log.deleteEvents(owner, [{ ...change, kept: [{ actor, seq: 1 }] }]);
+    expect(await stored()).toEqual([1, 2, 4, 5]);
+    expect(await log.checkpoint(cart('1'))).toBeDefined();
+    await log.deleteEvents(owner, [{ ...change, events: 3, eventsBefore: 2, upTo: new Map([[actor, 5]]) }]);
+    expect(await stored()).toEqual([2, 4]);
+  });
+
+  test('deletes nothing for a former owner, or after another base than the expected one', async () => {
+    const { log } = opened();
+    const { actor, owner, change, stored } = await withEvents(log);
+    expect(await log.deleteEvents({ ...owner, ownerEpoch: owner.ownerEpoch - 1 }, [change])).toBe(0);
+    expect(await log.deleteEvents(owner, [{ ...change, eventsBefore: 1 }])).toBe(0);
+    expect(await log.lastDeleted()).toEqual([]);
+    await log.deleteEvents(owner, [change]);
+    expect(await log.deleteEvents(owner, [{ ...change, events: 3, upTo: new Map([[actor, 5]]) }])).toBe(0);
+    expect(await stored()).toEqual([2, 4, 5]);
+  });
+
+  test('deletes discarded events within a vector', async () => {
+    const { log } = opened();
+    const { actor, writer, owner, change, stored } = await withEvents(log);
+    const row = { entity: cart('2'), epoch: '1.1', mutationId: 'm' };
+    await writer.write({ discarded: [2, 4].map((seq) => ({ ...row, dot: { actor, seq } })) });
+    expect(await log.deleteDiscarded(owner, cart('1'), change.upTo)).toBe(0);
+    expect(await log.deleteDiscarded(owner, { type: 'cart' }, change.upTo)).toBe(1);
+    expect(await stored()).toEqual([1, 3, 4, 5]);
+    expect(await log.discarded({ limit: 10 })).toMatchObject([{ dot: { seq: 4 } }]);
+    expect(await log.lastDeleted(0)).toMatchObject([{ dot: { seq: 2 } }]);
+  });
+
+  test('keeps the newest marks, and the progress of each type', async () => {
+    const { log } = opened();
+    const { owner, change } = await withEvents(log);
+    const mark = (createdMillis: number) => ({ cursors: change.upTo, createdMillis });
+    for (const millis of [1, 2, 3]) await log.addMark(owner, mark(millis), 1);
+    await log.addMark({ ...owner, ownerEpoch: owner.ownerEpoch - 1 }, mark(4), 1);
+    expect(await log.marks(0, [1, 0, 2])).toEqual([mark(2), mark(3), undefined]);
+    for (const passed of [emptyVector, change.upTo]) await log.saveRetentionProgress(owner, 'cart', passed);
+    expect(await log.retentionProgress(0)).toEqual(new Map([['cart', change.upTo]]));
+  });
+}
