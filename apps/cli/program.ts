@@ -20,6 +20,7 @@ import { addInitCommand } from './init/init-command.js';
 import { exitCodeOf } from './terminal/exit.js';
 import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
 import { addTransferCommands } from './transfer/transfer-commands.js';
+import { addVerifyCommand } from './verify/verify-command.js';
 
 /** What a program that is built on this one changes. */
 export interface ProgramOptions {
@@ -66,6 +67,7 @@ export function buildProgram(context: ProgramContext, options: ProgramOptions = 
   addInitCommand(program, invocation);
   addBuildCommand(program, invocation);
   addStatusCommand(program, invocation);
+  addVerifyCommand(program, invocation);
   addConsoleCommand(program, invocation);
   addEntityCommands(program, invocation);
   addTransferCommands(program, invocation);

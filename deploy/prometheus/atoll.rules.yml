@@ -155,6 +155,19 @@ groups:
         annotations:
           summary: '{{ $labels.job }} applies events of {{ $labels.region }} without knowing its merge policies'
           runbook: docs/runbooks/atoll-policy-unverified.md
+      - alert: AtollRegionsDiffer
+        expr: max by (cause, job) (atoll_verification_differences) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} has found entities that are wrong in some region, with the cause {{ $labels.cause }}'
+          runbook: docs/runbooks/atoll-regions-differ.md
+      - alert: AtollNotVerified
+        expr: time() - max by (job) (atoll_verification_complete_timestamp_seconds) > 7 * 86400
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} has not completed a verification for a week'
+          runbook: docs/runbooks/atoll-not-verified.md
       - alert: AtollRecordsRefused
         expr: sum by (reason, job) (rate(atoll_records_refused_total[10m])) > 0
         for: 10m

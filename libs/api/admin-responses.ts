@@ -477,3 +477,54 @@ export const slo = z
   })
   .meta({ id: 'Slo' });
 export type SloResponse = z.output<typeof slo>;
+
+export const verification = z
+  .strictObject({
+    region: z.string(),
+    entities: z.number().int().meta({ description: 'Entities that this step has compared' }),
+    findings: z
+      .array(
+        z.strictObject({
+          region: z.string(),
+          type: z.string().nullable(),
+          id: z.string().nullable(),
+          cause: z.enum(['log', 'row', 'order', 'impure', 'result']),
+          event: z.string().nullable().meta({ description: 'The missing or damaged event' }),
+        }),
+      )
+      .meta({ description: 'An entity is named again in a region only with a further damaged event' }),
+    skipped: z.array(z.string()).meta({ description: 'What was not compared, and why' }),
+    next: z.string().nullable().meta({ description: '`after` of the next step; null after the last one' }),
+  })
+  .meta({ id: 'Verification' });
+export type VerificationResponse = z.output<typeof verification>;
+
+export const lastVerification = z
+  .strictObject({
+    region: z.string(),
+    last: z
+      .strictObject({
+        endedAt: z.string(),
+        deep: z.boolean(),
+        complete: z.boolean(),
+        entities: z.number().int(),
+        findings: z.number().int(),
+      })
+      .nullable()
+      .meta({ description: 'The last verification of all types that this region has made' }),
+    completeAt: z.string().nullable().meta({ description: 'The end of the last complete one' }),
+  })
+  .meta({ id: 'LastVerification' });
+export type LastVerificationResponse = z.output<typeof lastVerification>;
+
+export const repair = z
+  .strictObject({
+    region: z.string(),
+    state: z.enum(['sound', 'repairable', 'repaired', 'refused']).meta({
+      description: '`sound`: nothing is wrong in this region; `repairable`: the result of a dry run',
+    }),
+    events: z.number().int().meta({ description: 'Events that were restored, or would be' }),
+    reason: z.string().nullable().meta({ description: 'Why the repair is refused' }),
+  })
+  .meta({ id: 'Repair' });
+export type RepairResponse = z.output<typeof repair>;

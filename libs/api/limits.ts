@@ -74,3 +74,6 @@ export const feedValueBytesMax = 3 * 1024 * 1024;
 export const feedBufferBytesMax = 256 * 1024;
 /** A feed is closed if its client reads nothing for this long. The client resumes from its last position. */
 export const feedStallMillisMax = 30_000;
+
+/** Events that one request for a repair names. */
+export const repairEventsMax = 64;

@@ -17,6 +17,7 @@ import {
   operationsMax,
   pageSizeDefault,
   pageSizeMax,
+  repairEventsMax,
   sessionLengthMax,
   tokenLengthMax,
 } from './limits.js';
@@ -360,6 +361,24 @@ export const moveTypeRequest = z
   })
   .meta({ id: 'MoveTypeRequest' });
 export type MoveTypeRequest = z.output<typeof moveTypeRequest>;
+export const verifyRequest = z
+  .strictObject({
+    type: typeName.optional(),
+    id: entityId.optional(),
+    deep: z.boolean().default(false).meta({ description: 'Also check every event, and replay every entity' }),
+    after: z.string().max(32_768).optional().meta({ description: '`next` of the step before' }),
+  })
+  .meta({ id: 'VerifyRequest' });
+export type VerifyRequest = z.output<typeof verifyRequest>;
+export const repairRequest = z
+  .strictObject({
+    entity: z.strictObject({ type: typeName, id: entityId }).optional(),
+    events: z.array(z.string().max(200)).max(repairEventsMax).default([]).meta({ description: 'The events that a verification has named' }),
+    from: z.string().min(1).max(64).optional().meta({ description: 'The region to trust where no hash proves an event or a base' }),
+    dryRun,
+  })
+  .meta({ id: 'RepairRequest' });
+export type RepairRequest = z.output<typeof repairRequest>;
 export const drainEscrowRequest = z
   .strictObject({
     to: z.string().min(1).max(64).meta({ description: 'The region that receives the escrow' }),

@@ -98,6 +98,7 @@ export class MemoryDatabase {
   readonly mutations = new Map<string, Map<string, MutationRow>>();
   readonly conflicts = new Map<string, ConflictRow>();
   readonly checkpoints = new Map<string, CheckpointRow>();
+  readonly verificationRecords = new Map<string, string>();
   readonly bases = new Map<string, CheckpointRow>();
   readonly types = new Map<string, TypeDescription>();
   /** By the identity of the definition. */

@@ -4,7 +4,8 @@ import { includes, emptyVector, seqOf, type VersionVector } from '@atoll/core/cl
 import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
-import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
@@ -41,6 +42,7 @@ import {
   type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';
 import type { OwnedShard } from '@atoll/engine/ports/retention-log.js';
+import type { EntityReplacement, EventRow } from '@atoll/engine/ports/verification.js';
 import {
   compareMutations,
   findSeq,
@@ -48,7 +50,7 @@ import {
   type MemoryDatabase,
   type ShardTable,
 } from './memory-database.js';
-import { MemoryRetention } from './memory-retention.js';
+import { MemoryRetention, removeEvents } from './memory-retention.js';
 import { comparePositions, scanIndex } from './scan-index.js';
 
 const utf8 = new TextDecoder();
@@ -382,6 +384,57 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
       .slice(0, limit)
       .map(({ entity, shard, state }) => ({ entity, shard, state }));
     return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
+  }
+
+  async entityRows(type: string, from: string, limit: number, bytesMax: number): Promise<readonly EntityRow[]> {
+    const { entities, bases } = this.database;
+    const withoutRow = [...bases].flatMap(([key, { entity }]) => (entities.has(key) ? [] : [{ entity, shard: 0, state: '', value: null }]));
+    const page = [...entities.values(), ...withoutRow]
+      .filter(({ entity }) => entity.type === type && compareUtf8(entity.id, from) >= 0)
+      .sort((a, b) => compareUtf8(a.entity.id, b.entity.id))
+      .slice(0, limit);
+    return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
+  }
+
+  async eventRows({ shard, actor, from, limit, bytesMax }: EventRange): Promise<readonly EventRow[]> {
+    const stream = this.database.shard(shard).events.get(actor) ?? [];
+    const start = findSeq(stream, from).at;
+    const page = firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length);
+    return page.map(({ seq, entity, bytes, hash }) => ({ seq, entity, bytes, hash }));
+  }
+
+  async restoreEvent({ event, bytes, hash }: StoredEvent): Promise<void> {
+    const { entity, dot } = event;
+    const table = this.database.shard(event.shard);
+    const stream = getOrPut(table.events, dot.actor, () => []);
+    const { at, found } = findSeq(stream, dot.seq);
+    const damaged = found ? stream[at] : undefined;
+    if (damaged) removeEvents(table, damaged.entity, (one) => dotKey(one) === dotKey(dot));
+    const record = { arrival: (stream[at - 1]?.arrival ?? -1) + 1, ...damaged, ...dot, entity, bytes, hash };
+    stream.splice(at, 0, record);
+    const history = getOrPut(table.histories, entityKey(entity), () => []);
+    history.push(record);
+    history.sort((a, b) => a.arrival - b.arrival);
+  }
+
+  async replaceEntity({ entity, shard, fence, row, baseBefore, base }: EntityReplacement): Promise<boolean> {
+    const { entities, bases, checkpoints } = this.database;
+    const { ownerEpoch, batch } = this.database.shard(shard);
+    const key = entityKey(entity);
+    if (ownerEpoch !== fence.ownerEpoch || batch !== fence.batch || bases.get(key)?.state !== baseBefore) return false;
+    if (base) bases.set(key, { entity, shard, ...base });
+    checkpoints.delete(key);
+    if (row) entities.set(key, { entity, shard, ...row });
+    else entities.delete(key);
+    return true;
+  }
+
+  async verificationRecord(name: string): Promise<string | undefined> {
+    return this.database.verificationRecords.get(name);
+  }
+
+  async saveVerificationRecord(name: string, text: string): Promise<void> {
+    this.database.verificationRecords.set(name, text);
   }
 
   async discarded(query: {

@@ -6,6 +6,7 @@ import type { EventLogRegion, MakeRegion } from './event-log/fixtures.js';
 import { indexesContract } from './event-log/indexes.contract.js';
 import { ownershipContract } from './event-log/ownership.contract.js';
 import { readsContract } from './event-log/reads.contract.js';
+import { verificationContract } from './event-log/verification.contract.js';
 import { retentionContract } from './event-log/retention.contract.js';
 
 const shards = 3;
@@ -35,6 +36,7 @@ export function eventLogContract(name: string, makeRegion: MakeRegion): void {
     describe('commits', () => commitContract(opened));
     describe('reads', () => readsContract(opened));
     describe('retention', () => retentionContract(opened));
+    describe('verification', () => verificationContract(opened));
     describe('indexes', () => indexesContract(opened));
     describe('bookkeeping', () => bookkeepingContract(opened));
   });

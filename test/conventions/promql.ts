@@ -45,6 +45,7 @@ export function parsePromql(expression: string): ParsedExpression {
 
   const readCall = (node: SyntaxNode): ParsedExpression => {
     const name = text(node.getChild('FunctionIdentifier') ?? node);
+    if (name === 'time') return { kind: 'scalar', series: [], by: [] };
     const given = operands(node.getChild('FunctionCallBody') ?? node).map(read);
     const by = given.at(-1)?.by;
     const isOfRange = /^(rate|increase|\w+_over_time)$/.test(name);

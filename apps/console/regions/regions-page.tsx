@@ -11,7 +11,7 @@ import {
   type RecentLag,
 } from '@atoll/client/admin';
 import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
-import { formatAge, formatCount, formatList } from '../format.js';
+import { formatAge, formatCount, formatEntities, formatList } from '../format.js';
 import { Scrolling } from '../scrolling.js';
 import { useIsLate } from '../use-is-late.js';
 import { MoveLeaders } from './move-leaders.js';
@@ -70,6 +70,8 @@ export function RegionsPage({ types, regions, processes, pid, canOperate }: Regi
       <h2>Regions</h2>
       {hasStrong && canOperate && regions.length > 1 && <MoveLeaders regions={regions} />}
       <Regions view={view} hasStrong={hasStrong} />
+      <h2>Are the regions equal?</h2>
+      <LastRun view={view} />
       {processes.length > 0 && (
         <>
           <h2>Addresses</h2>
@@ -80,6 +82,28 @@ export function RegionsPage({ types, regions, processes, pid, canOperate }: Regi
         </>
       )}
     </main>
+  );
+}
+
+/** The verification that has ended last, in any region. */
+function LastRun({ view }: { readonly view: RegionsView }) {
+  const runs = [...view.answers.value].flatMap(([region, { verification }]) => (verification?.last ? [{ region, ...verification.last }] : []));
+  const [last] = runs.sort((a, b) => b.endedAt.localeCompare(a.endedAt));
+  if (last === undefined)
+    return (
+      <p class="note">
+        No verification has ended yet. <code>atoll verify</code> makes one.
+      </p>
+    );
+  const { region, endedAt, deep, complete, entities, findings } = last;
+  const outcome = findings > 0 ? `Different: ${formatCount(findings)} wrong` : complete ? 'Equal' : 'Incomplete';
+  return (
+    <>
+      <p>
+        {outcome}. {region} has {deep ? 'replayed' : 'compared'} {formatEntities(entities)}, {formatAge(view.atMillis.value - Date.parse(endedAt))} ago.
+      </p>
+      {findings > 0 && <Runbook name="atoll-regions-differ" />}
+    </>
   );
 }
 

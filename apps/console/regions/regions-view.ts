@@ -3,6 +3,7 @@ import type { SloResponse } from '@atoll/api/admin-responses.js';
 import {
   noResponseOf,
   problemsOf,
+  readLastVerification,
   readLinks,
   readMembers,
   readShards,
@@ -10,6 +11,7 @@ import {
   warningsOf,
   withSettingsCompared,
   type HealthProblem,
+  type LastVerification,
   type LinkInfo,
   type RecentLag,
   type ShardInfo,
@@ -26,6 +28,8 @@ export interface RegionStatus {
   readonly lags: readonly RecentLag[];
   /** `undefined` while the database of the region does not respond. */
   readonly shards: ShardCounts | undefined;
+  /** Likewise. */
+  readonly verification: LastVerification | undefined;
 }
 
 interface ShardCounts {
@@ -43,7 +47,14 @@ async function readStatus(region: string): Promise<RegionStatus> {
   const topology = await readTopology(adminOf(region));
   const links = await readLinks(adminOf(region));
   const { recentLagMillis: lags } = await readOf<SloResponse>(region, 'admin/slo');
-  return { topology, links, lags, shards: await countShards(region) };
+  const shards = await countShards(region);
+  const verification =
+    shards &&
+    (await readLastVerification(adminOf(region)).catch((error: unknown) => {
+      if (error instanceof RequestFailed) return undefined;
+      throw error;
+    }));
+  return { topology, links, lags, shards, verification };
 }
 
 async function countShards(region: string): Promise<ShardCounts | undefined> {

@@ -409,6 +409,12 @@ export const settingDefinitions = {
     description:
       'Retention period of mutation ids. A retry within it returns the result of the first attempt',
   },
+  verifyIntervalSeconds: {
+    env: 'ATOLL_VERIFY_INTERVAL_SECONDS',
+    example: '86400',
+    schema: wholeNumber(0, 30 * 86_400).default(86_400),
+    description: 'Pause between two deep verifications in the background. They never repair. 0: there are none',
+  },
   memoryMebibytes: {
     env: 'ATOLL_MEMORY_MEBIBYTES',
     example: '2048',

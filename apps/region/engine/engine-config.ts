@@ -24,7 +24,7 @@ export function engineConfigOf(
     strongMembers: strongMembersOf(settings, allRegions),
     preferredLeader: settings.preferredLeader,
     limits: limitsOf(settings),
-    timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis },
+    timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis, verifyMillis: settings.verifyIntervalSeconds * 1_000 },
   };
 }
 

@@ -424,6 +424,23 @@ export class AtollGrpcController {
     );
   }
 
+  @GrpcMethod('Atoll')
+  verify(request: object, metadata: Metadata, call: GrpcCall) {
+    return this.report(metadata, call, async () =>
+      this.api.verify(validate(requests.verifyRequest, request, '')),
+    );
+  }
+
+  @GrpcMethod('Atoll')
+  getVerification(_request: object, metadata: Metadata, call: GrpcCall) {
+    return this.report(metadata, call, () => this.api.lastVerification());
+  }
+
+  @GrpcMethod('Atoll')
+  repair(request: object, metadata: Metadata, call: GrpcCall) {
+    return this.report(metadata, call, async (context) => this.api.repair(context, validate(requests.repairRequest, request, '')));
+  }
+
   /** Operator calls return the JSON of the HTTP endpoint. */
   private report(
     metadata: Metadata,

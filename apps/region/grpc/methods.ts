@@ -55,4 +55,7 @@ export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, Clie
   ['MoveType', 'admin'],
   ['DrainEscrow', 'admin'],
   ['RevokeEscrow', 'admin'],
+  ['Verify', 'observe'],
+  ['GetVerification', 'observe'],
+  ['Repair', 'admin'],
 ]);

@@ -10,9 +10,11 @@ import {
   membersRequest,
   moveTypeRequest,
   quarantineQuery,
+  repairRequest,
   revokeEscrowRequest,
   shardNumber,
   typeName,
+  verifyRequest,
 } from '@atoll/api/requests.js';
 import type { RegionApi } from '../operations/region-api.js';
 import { REGION_API } from '../injection-tokens.js';
@@ -214,6 +216,41 @@ export class AdminController {
     @ValidBody(revokeEscrowRequest) body: z.output<typeof revokeEscrowRequest>,
   ) {
     return this.api.revokeEscrow(request, body);
+  }
+
+  @Post('verify')
+  @Operation({
+    name: 'Verify',
+    summary: 'One step of a comparison of all regions. Repeat it with `after` until `next` is null',
+    role: 'observe',
+    response: responses.verification,
+    errors: ['unknown_type'],
+  })
+  verify(@ValidBody(verifyRequest) body: z.output<typeof verifyRequest>) {
+    return this.api.verify(body);
+  }
+
+  @Get('verification')
+  @Operation({
+    name: 'GetVerification',
+    summary: 'The last verification of all types that this region has made',
+    role: 'observe',
+    response: responses.lastVerification,
+  })
+  lastVerification() {
+    return this.api.lastVerification();
+  }
+
+  @Post('repair')
+  @Operation({
+    name: 'Repair',
+    summary: 'Repair in this region what a verification has found; a dry run unless `dryRun` is false',
+    role: 'admin',
+    response: responses.repair,
+    errors: ['unknown_type', 'precondition_failed'],
+  })
+  repair(@ValidHeaders() request: RequestContext, @ValidBody(repairRequest) body: z.output<typeof repairRequest>) {
+    return this.api.repair(request, body);
   }
 
   @Get('slo')

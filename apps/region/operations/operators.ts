@@ -2,15 +2,18 @@ import type { Quantiles } from '@atoll/adapters/metrics/prometheus.js';
 import type {
   ChangeMembersResponse,
   HandoverResponse,
+  LastVerificationResponse,
   MembersResponse,
   MoveTypeResponse,
   RegionJoinResponse,
   RegionRemovalResponse,
+  RepairResponse,
   SloResponse,
   TopologyResponse,
   TypesResponse,
+  VerificationResponse,
 } from '@atoll/api/admin-responses.js';
-import type { HandoverRequest, MembersRequest, MoveTypeRequest } from '@atoll/api/requests.js';
+import type { HandoverRequest, MembersRequest, MoveTypeRequest, RepairRequest, VerifyRequest } from '@atoll/api/requests.js';
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { formatEpoch, noEpoch } from '@atoll/core/consensus/epoch.js';
 import { mayLead, type MemberChange, type Membership } from '@atoll/core/consensus/membership.js';
@@ -122,6 +125,30 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
         mutationId,
       }));
       return { body: { region, events } };
+    },
+
+    async verify({ deep, ...request }: VerifyRequest): Promise<Result<VerificationResponse>> {
+      const { entities, skipped, next = null, ...step } = await service.verify({ ...request, isDeep: deep });
+      const findings = step.findings.map(({ entity, event = null, ...finding }) => ({
+        ...finding,
+        type: entity?.type ?? null,
+        id: entity?.id ?? null,
+        event,
+      }));
+      return { body: { region, entities, findings, skipped: [...skipped], next } };
+    },
+
+    async lastVerification(): Promise<Result<LastVerificationResponse>> {
+      const { last: run, completeMillis } = await service.verificationResults();
+      const last = run && {
+        endedAt: new Date(run.endedMillis).toISOString(),
+        deep: run.isDeep,
+        complete: run.isComplete,
+        entities: run.entities,
+        findings: run.findings,
+      };
+      const completeAt = completeMillis === undefined ? null : new Date(completeMillis).toISOString();
+      return { body: { region, last: last ?? null, completeAt } };
     },
 
     async slo(): Promise<Result<SloResponse>> {
@@ -268,6 +295,14 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
         const { goal, isApplied, isDone, shards } = result;
         const modes = shards.map(describeMode);
         return { body: { region, type, goal, applied: isApplied, done: isDone, shards: modes } };
+      });
+    },
+
+    repair(request: RequestContext, { entity, events, from, dryRun }: RepairRequest): Promise<Result<RepairResponse>> {
+      const target = { ...entity, events: events.join(' '), from };
+      return audited(request, { action: 'Repair', target, dryRun }, async () => {
+        const { reason = null, ...result } = await service.repair({ entity, events, from, dryRun });
+        return { body: { region, ...result, reason } };
       });
     },
 

@@ -191,6 +191,14 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     help: 'Memory of these events. It grows while a region is down, up to a limit',
     labels: [],
   },
+  verification_differences: {
+    help: 'Entities that the verifications of this region have found wrong, once for each region in which they are wrong',
+    labels: ['cause'],
+  },
+  verification_complete_timestamp_seconds: {
+    help: 'End of the last complete verification that this region has made of all types; 0 before the first one',
+    labels: [],
+  },
   deployment_problems: {
     help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to repair. `atoll status` and the log name each, with its remedy',
     labels: ['subject', 'severity'],

@@ -37,6 +37,7 @@ scrape_configs:
 | durability in other regions | \`atoll_acks_incomplete_total\` / (\`atoll_acks_millis_count\` + \`atoll_acks_incomplete_total\`) | below 1 in 1000 | \`AtollAcksIncomplete\` |
 | writes | \`atoll_writes_failing\`: the database stores nothing; \`atoll_commands_total\` with the outcome \`failed\` and the code \`unavailable\`, \`deadline_exceeded\` or \`internal\` | none | \`AtollWritesFailed\` |
 | consistency levels | \`atoll_reads_refused_total\`: a read fails rather than return a lower level | none while all regions are reachable | \`AtollReadsRefused\` |
+| regions are equal | \`atoll_verification_differences\`, \`atoll_verification_complete_timestamp_seconds\` | none; a complete verification each week | \`AtollRegionsDiffer\`, \`AtollNotVerified\` |
 | nothing blocked | \`atoll_blocked_streams\`, \`atoll_quarantined_events\`, \`atoll_isolated\`, \`atoll_policy_mismatch_total\`, \`atoll_policy_unverified_total\`, \`atoll_clock_out_of_bounds\`, \`atoll_records_refused_total\` | none | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollPolicyMismatch\`, \`AtollPolicyUnverified\`, \`AtollClockOutOfBounds\`, \`AtollRecordsRefused\` |
 | a correct deployment | \`atoll_deployment_problems\` | none | \`AtollDeploymentProblem\` |
 | no bugs | \`atoll_unexpected_errors_total\`: commands, events and messages that met an unexpected error | none | \`AtollUnexpectedErrors\` |

@@ -128,7 +128,7 @@ function parametersOfEntity({ type, id }: EntityRef, shard: number): readonly Pa
  * Reads events in the order of their sequence numbers until `limit` events or `bytesMax` bytes, but at least one. With
  * synchronous commits, visible events are flushed, so everything that it returns is durable (INV-2).
  */
-function rangeStatement(name: string, columns: string, binaryColumns: readonly boolean[]): Statement {
+export function rangeStatement(name: string, columns: string, binaryColumns: readonly boolean[]): Statement {
   const text = `
     select ${columns}
     from (
@@ -157,7 +157,7 @@ export async function rangeBytes(connections: Connections, of: EventRange): Prom
   return rows.filter((row, index) => Number(row.at(-1)) === of.from + index).map(readEventBytes);
 }
 
-function parametersOfRange({ shard, actor, from, limit, bytesMax }: EventRange): readonly ParameterWriter[] {
+export function parametersOfRange({ shard, actor, from, limit, bytesMax }: EventRange): readonly ParameterWriter[] {
   return [
     (to) => to.int16(shard),
     (to) => to.text(actor, 'utf8'),

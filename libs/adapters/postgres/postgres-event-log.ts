@@ -45,6 +45,8 @@ import { readServerIdentity } from './requirements/server-identity.js';
 import * as deletions from './retention/deletions.js';
 import * as marks from './retention/marks.js';
 import * as shardReads from './shard-reads.js';
+import * as repairs from './verification/repairs.js';
+import * as verificationRows from './verification/rows.js';
 import { saveStaleness } from './views/freshness.js';
 import { createTypeViews, type TypeViews, type ViewedType } from './views/type-views.js';
 
@@ -354,6 +356,15 @@ export class PostgresEventLog implements EventLog {
   readonly entitiesIn: EventLog['entitiesIn'] = (...args) => mapErrors(marks.entitiesIn(this.pools.reads, ...args));
   readonly retentionProgress: EventLog['retentionProgress'] = (...args) => mapErrors(marks.retentionProgress(this.pools.reads, ...args));
   readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) => mapErrors(marks.saveRetentionProgress(this.pools.reads, ...args));
+
+  // Verification
+
+  readonly entityRows: EventLog['entityRows'] = (...args) => mapErrors(verificationRows.entityRows(this.pools.reads, ...args));
+  readonly eventRows: EventLog['eventRows'] = (...args) => mapErrors(verificationRows.eventRows(this.pools.reads, ...args));
+  readonly verificationRecord: EventLog['verificationRecord'] = (...args) => mapErrors(verificationRows.record(this.pools.reads, ...args));
+  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) => mapErrors(verificationRows.saveRecord(this.pools.reads, ...args));
+  readonly restoreEvent: EventLog['restoreEvent'] = (...args) => mapErrors(repairs.restoreEvent(this.pools.reads, ...args));
+  readonly replaceEntity: EventLog['replaceEntity'] = (...args) => mapErrors(repairs.replaceEntity(this.pools.reads, ...args));
 
   // Conflicts
 

@@ -3,3 +3,4 @@ export * from './operations.js';
 export * from './health.js';
 export * from './unfinished-operations.js';
 export { handOverAll } from './hand-over-all.js';
+export * from './verify.js';

@@ -112,6 +112,7 @@ export class BatchLoader {
       const of = this.emptyData(state.shard);
       data.set(one, of);
       for (const item of one.items) {
+        if (item.kind === 'task' && item.before) await item.before();
         // Before the events are stored: a database that has an event also has the description in it.
         if (item.kind === 'event')
           for (const { event } of eventsOf(item))

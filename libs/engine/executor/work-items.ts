@@ -112,6 +112,8 @@ export interface ReplayWork {
 /** Other work on a shard, done in one of its batches. It resolves after the commit of the batch. */
 export interface TaskWork {
   readonly kind: 'task';
+  /** I/O before the batch is loaded. It must not reject. It is called again if the batch is repeated. */
+  readonly before?: () => Promise<void>;
   /** The entities and mutation ids that it needs. Called when the batch is loaded. */
   readonly subjects: () => readonly { readonly entity: EntityRef; readonly mutationId: string | undefined }[];
   /** Pure: the batch may be decided more than once. */

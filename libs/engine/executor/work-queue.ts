@@ -241,16 +241,24 @@ export class WorkQueue {
   }
 
   /** Queues a task. Resolves with its result after the commit of its batch. @throws OperatingError owner_moved */
-  task<T>(shard: number, run: (batch: ShardBatch) => T, subjects: TaskWork['subjects']): Promise<T> {
+  task<T>(shard: number, run: (batch: ShardBatch) => T, subjects: TaskWork['subjects'], before?: TaskWork['before']): Promise<T> {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);
     if (!queues || this.closed)
       return Promise.reject(new OperatingError('owner_moved', 'this process does not own the shard'));
     return new Promise((resolve, reject) => {
       const done = resolve as (result: unknown) => void;
-      queues.replays.push({ kind: 'task', subjects, run, resolve: done, reject });
+      queues.replays.push({ kind: 'task', subjects, run, resolve: done, reject, ...(before && { before }) });
       this.itemQueued(worker);
     });
+  }
+
+  /** Runs I/O once, while no batch of the shard is in progress. The next batch waits for it. @throws OperatingError owner_moved */
+  async betweenBatches(shard: number, work: () => Promise<void>): Promise<void> {
+    let done: Promise<void> | undefined;
+    const before = (): Promise<void> => (done ??= work()).catch(() => undefined);
+    await this.task(shard, () => undefined, () => [], before);
+    return done;
   }
 
   /** Resolves when the received events are below their limit. */

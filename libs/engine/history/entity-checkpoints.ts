@@ -116,6 +116,12 @@ export class EntityCheckpoints implements Checkpoints {
       if (one.shard === shard) this.preparedConflicts.delete(key);
   }
 
+  /** The entity is repaired: what was computed from its damaged data must not be used. */
+  forget(key: string): void {
+    this.prepared.delete(key);
+    this.preparedConflicts.delete(key);
+  }
+
   /** An entity has enough new events for a checkpoint. */
   grown(shard: number, entity: EntityRef, { seen }: EntityState): void {
     const key = entityKey(entity);

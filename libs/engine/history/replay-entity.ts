@@ -23,13 +23,14 @@ import { eventPages, eventsOf, firstPageEvents, fromBase, storedCheckpoint, type
  *
  * @param upTo applied events. One whose causes are missing is left out: a wrong clock can give it an earlier timestamp than theirs
  * @param usesCheckpoint false: it reads all events above the base
+ * @param base in place of the stored one
  * @throws OperatingError history_deleted, deadline_exceeded, too_large, entity_quarantined; EventsMissing; LogUnavailable
  */
 export function replayEntity(
   context: RegionContext,
   logged: LoggedEntity,
   upTo: VersionVector,
-  { usesCheckpoint } = { usesCheckpoint: true },
+  { usesCheckpoint, base: given }: { readonly usesCheckpoint: boolean; readonly base?: Base } = { usesCheckpoint: true },
 ): Promise<EntityState> {
   const { type, entity, present } = logged;
   const readStored = eventsOf(context, logged);
@@ -39,7 +40,7 @@ export function replayEntity(
     checkReadable(type, entity, events);
     return events;
   };
-  return fromBase(context, logged, async (base) => {
+  const compute = async (base: Base): Promise<EntityState> => {
     // A base or a checkpoint lacks what the events that it considered have removed.
     if (!covers(upTo, base.known)) throw historyDeleted(entity, base);
     const first = await read(base.state.seen, firstPageEvents);
@@ -49,7 +50,8 @@ export function replayEntity(
     const from = covers(upTo, stored.known) ? stored : base;
     const state = await inSteps(context, logged, { from, upTo, read, pageSize });
     return state ?? atOnce(context, logged, read, base);
-  });
+  };
+  return given ? compute(given) : fromBase(context, logged, compute);
 }
 
 export function historyDeleted(entity: EntityRef, { untilMillis }: Base): OperatingError {

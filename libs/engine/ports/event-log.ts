@@ -9,6 +9,7 @@ import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { EntityIndexes } from './entity-indexes.js';
 import type { EntityRow, FoundState, ListedRow } from './entity-row.js';
 import type { RetentionLog } from './retention-log.js';
+import type { VerificationLog } from './verification.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
@@ -295,7 +296,7 @@ export interface ArrivalPage {
  * Unless stated otherwise, methods throw `LogUnavailable`. Those that read states or events of entities throw `ServerUnchecked`
  * between a start of the server and `RegionDatabase.confirm`.
  */
-export interface EventLog extends EntityIndexes, RetentionLog {
+export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
   readonly identity: RegionIdentity;
 
   /**

@@ -212,6 +212,8 @@ export const timingDefault = {
   feedPollMillis: 250,
   /** How long a retried command is recognized by its mutation id. */
   mutationRetentionMillis: 24 * 3_600_000,
+  /** Pause between two verifications in the background. 0: there are none. The service has a default of its own. */
+  verifyMillis: 0,
   /** Interval at which expired mutation records are deleted. */
   mutationLogCleanMillis: 60_000,
   /**

@@ -24,6 +24,7 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from './event-log.js';
+import type { RepairRequest, RepairResult, VerificationRequest, VerificationResults, VerificationStep } from './verification.js';
 import type { DeploymentProblem } from './deployment-problems.js';
 import type { IndexProgress } from './entity-indexes.js';
 import type { ChangedPage, ChangedQuery, Moment } from './past.js';
@@ -653,6 +654,11 @@ export interface RegionService {
    * @throws OperatingError precondition_failed unless that region is removed
    */
   revokeEscrow(from: string, execute: boolean): Promise<EscrowOperationResult>;
+  /** The next step of a comparison of all regions (PROTOCOL §18). @throws OperatingError unknown_type, invalid_request */
+  verify(request: VerificationRequest): Promise<VerificationStep>;
+  verificationResults(): Promise<VerificationResults>;
+  /** Repairs a finding in this region. @throws OperatingError invalid_request, unknown_type, owner_moved */
+  repair(request: RepairRequest): Promise<RepairResult>;
   /** Strong events that a new leader excluded. They are kept for operators. */
   discarded(limit: number): Promise<readonly (DiscardedRow & { readonly shard: number })[]>;
   /** Quarantined events. */

@@ -90,6 +90,8 @@ export type GaugeName =
   | 'deployment_problems'
   | 'isolated'
   | 'writes_failing'
+  | 'verification_differences'
+  | 'verification_complete_timestamp_seconds'
   | 'clock_out_of_bounds'
   | 'clock_ahead_millis'
   | 'link_round_trip_millis'

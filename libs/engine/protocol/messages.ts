@@ -36,6 +36,7 @@ import {
   vector,
 } from './command-codec.js';
 import { processReport } from './process-report.js';
+import { storedText, verificationRequests, verificationResponses } from './verification-messages.js';
 
 /*
  * Messages between regions about strong shards, escrow, declarations, joins and removals. A process sends them to the other
@@ -124,6 +125,8 @@ const shardRequest = {
   remove: { shard, region, actors: list(actor, actorsMax) },
   /** Asks whether the receiver has removed a region too. */
   removal: { shard, region },
+  /** Only inside a region, from an operator who repairs an entity. `baseBefore` is the hash of the base that was examined. */
+  rebuild: { shard, ...entityFields, baseBefore: text(64), base: optional(storedText) },
 };
 
 /** Entities of one shard to read from its leader. As many as a page of a list may have. */
@@ -131,6 +134,7 @@ const shardRead = object({ shard, entities: list(object(entityFields), 1_000) })
 
 const request = variants({
   ...shardRequest,
+  ...verificationRequests,
   /** Asks for the descriptions of types, of which a heartbeat had the hashes. */
   types: { names: list(declaredName, 10_000) },
   /** Asks what the region knows about the databases of the asking region. */
@@ -211,6 +215,7 @@ const response = variants({
   types: { types: list(typeDescription, 10_000) },
   values: { shards: list(shardValues, shardsMax) },
   report: { report: processReport },
+  ...verificationResponses,
   refused: { error: refusal },
 });
 

@@ -18,6 +18,7 @@ import { buildLifecycle } from '../lifecycle/build-lifecycle.js';
 import { LostCommits } from '../lifecycle/lost-commits.js';
 import { RemovalAdmin } from '../lifecycle/removal-admin.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
+import type { RepairRequest } from '../ports/verification.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { ProcessRequests } from '../protocol/process-requests.js';
 import { RequestRouter, type RequestTable } from '../protocol/request-router.js';
@@ -30,6 +31,8 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { ProgressSignal } from '../runtime/signal.js';
 import { buildShardMemory } from '../shard/build-shard-memory.js';
+import { buildVerification } from '../verification/build-verification.js';
+import { Repair } from '../verification/repair.js';
 import { buildWrites } from '../writes/build-writes.js';
 import { validateForwarded } from '../writes/validate-command.js';
 import { OperationsReader } from './operations-reader.js';
@@ -118,6 +121,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const queries = buildQueries(context, { antiEntropy, reads });
+  const verification = buildVerification(context, { owned, memory, history, replication, lifecycle: lifecycle.region, requests });
   const followedEvents = new FeedEventCache(context.limits.feedRingBytesMax);
   const writes = buildWrites(context, {
     lifecycle: lifecycle.region,
@@ -139,6 +143,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     ...escrow.handlers,
     ...consensus.handlers,
     ...lifecycle.handlers,
+    ...verification.handlers,
   };
   const router = new RequestRouter(context, { table, workQueue, owners, processRequests, protocolVersions });
 
@@ -153,6 +158,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const typeAdmin = new TypeAdmin(context, { router });
   const escrowAdmin = new EscrowAdmin(context, { router, peerTracker });
   const removalAdmin = new RemovalAdmin(context, { router, peerTracker });
+  const repair = (request: RepairRequest) => Repair.run(context, { router, requests, serve: verification.serve }, request);
   const operations = new OperationsReader(context, {
     workQueue,
     requests,
@@ -246,6 +252,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     consensus.runnable,
     lifecycle.runnable,
     escrow.runnable,
+    verification.runnable,
     // Events of other regions create work for all of the above.
     replication.consuming,
   ];
@@ -286,6 +293,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     typeAdmin,
     escrowAdmin,
     removalAdmin,
+    verifications: verification.runs,
+    repair,
     status,
   };
 }

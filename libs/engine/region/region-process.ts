@@ -61,6 +61,7 @@ import type {
   EntityPage,
 } from '../ports/service.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
+import type { RepairRequest, RepairResult, VerificationRequest, VerificationResults, VerificationStep } from '../ports/verification.js';
 import { decodeLocalMessage, encodeResponse } from '../protocol/messages.js';
 import { buildComponents, type Components } from './build-components.js';
 
@@ -433,6 +434,20 @@ export class RegionProcess implements RegionService {
 
   revokeEscrow(from: string, execute: boolean): Promise<EscrowOperationResult> {
     return mapStorageErrors(() => this.components.escrowAdmin.revoke(from, execute));
+  }
+
+  verify(request: VerificationRequest): Promise<VerificationStep> {
+    if (this.refusal) return Promise.reject(this.refusal);
+    return mapStorageErrors(() => this.components.verifications.step(request));
+  }
+
+  verificationResults(): Promise<VerificationResults> {
+    return mapStorageErrors(() => this.components.verifications.results());
+  }
+
+  repair(request: RepairRequest): Promise<RepairResult> {
+    if (this.refusal) return Promise.reject(this.refusal);
+    return mapStorageErrors(() => this.components.repair(request));
   }
 
   discarded(limit: number): Promise<readonly (DiscardedRow & { readonly shard: number })[]> {

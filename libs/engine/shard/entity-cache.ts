@@ -147,6 +147,10 @@ export class EntityCache {
     });
   }
 
+  remove(key: string): void {
+    for (const part of [this.decoded, this.withTail, this.encoded]) part.remove(key);
+  }
+
   /** Drops all entities of a shard that this process no longer owns. */
   lost(shard: number): void {
     for (const part of [this.decoded, this.withTail, this.encoded])

@@ -52,6 +52,9 @@ describe('access', () => {
     ['GET', '/v1/admin/shards', undefined, ['observe', 'admin']],
     ['GET', '/v1/admin/quarantine', undefined, ['observe', 'admin']],
     ['GET', '/v1/admin/slo', undefined, ['observe', 'admin']],
+    ['GET', '/v1/admin/verification', undefined, ['observe', 'admin']],
+    ['POST', '/v1/admin/verify', '{}', ['observe', 'admin']],
+    ['POST', '/v1/admin/repair', '{}', ['admin']],
     ['POST', '/v1/admin/escrow/drain', '{"to":"eu"}', ['admin']],
     ['POST', '/v1/admin/escrow/revoke', '{"from":"eu","databaseIsDestroyed":true}', ['admin']],
   ] as const)('%s %s is allowed only for %4$j', async (method, url, body, allowed) => {

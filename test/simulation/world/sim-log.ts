@@ -118,6 +118,13 @@ export class SimLog implements EventLog {
     this.call(() => this.inner.unappliedOfType(...args));
   readonly listEntities: EventLog['listEntities'] = (...args) =>
     this.call(() => this.inner.listEntities(...args));
+  readonly entityRows: EventLog['entityRows'] = (...args) => this.call(() => this.inner.entityRows(...args));
+  readonly eventRows: EventLog['eventRows'] = (...args) => this.call(() => this.inner.eventRows(...args));
+  readonly restoreEvent: EventLog['restoreEvent'] = (...args) => this.call(() => this.inner.restoreEvent(...args));
+  readonly replaceEntity: EventLog['replaceEntity'] = (...args) => this.call(() => this.inner.replaceEntity(...args));
+  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) => this.call(() => this.inner.saveVerificationRecord(...args));
+  /** Draws no latency: each process reads it once a minute, which must not change the other random numbers of a run. */
+  readonly verificationRecord: EventLog['verificationRecord'] = (name) => this.inner.verificationRecord(name);
   readonly listStates: EventLog['listStates'] = (...args) => this.call(() => this.inner.listStates(...args));
   readonly declareIndexes: EventLog['declareIndexes'] = (...args) =>
     this.call(() => this.inner.declareIndexes(...args));

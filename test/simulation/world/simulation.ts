@@ -78,6 +78,7 @@ export async function simulate(seed: number): Promise<SimulationResult> {
     world.note('all faults have ended');
     await complete(world, recover(run), Infinity);
     await complete(world, checkEnd(run), Infinity);
+    await complete(world, verifyDeeply(run), Infinity);
   } catch (error) {
     failure = error instanceof Error ? error : new Error(String(error));
     for (const line of world.databases.flatMap(describeShards)) world.note(line);
@@ -244,6 +245,23 @@ async function checkEnd(run: Run): Promise<void> {
       return missing && `the feed has not announced ${missing}`;
     });
   }
+}
+
+/** No false alarm: a deep verification of regions without damage finds nothing, and becomes complete. */
+async function verifyDeeply({ world, random }: Run): Promise<void> {
+  const region = random.pick(world.regions);
+  await eventually(world, async () => {
+    let after: string | undefined;
+    do {
+      const step = await request(world, region, (service) => service.verify({ isDeep: true, after }));
+      if (step === undefined || step instanceof OperatingError)
+        return `${region} cannot verify: ${String(step)}`;
+      check(step.findings.length === 0, `INV-4: a verification finds ${JSON.stringify(step.findings)}`);
+      if (step.skipped.length > 0) return `a verification is incomplete: ${step.skipped.join('; ')}`;
+      after = step.next;
+    } while (after !== undefined);
+    return undefined;
+  });
 }
 
 /** A read of the past equals a replay of the earlier events, whatever has happened to the databases since. */

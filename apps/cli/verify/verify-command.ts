@@ -1,0 +1,109 @@
+import type { Command } from 'commander';
+import { NoResponse, RequestRefused } from '@atoll/client';
+import {
+  repair,
+  verify,
+  type RegionClient,
+  type RepairOutcome,
+  type VerificationFinding,
+  type VerificationResult,
+} from '@atoll/client/admin';
+import { addEndpointOptions, chooseRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
+import type { Invocation } from '../commands/invocation.js';
+import { exitCodes, usage } from '../terminal/exit.js';
+import { dryRunNote, type Output } from '../terminal/output.js';
+import { withProgress } from '../terminal/progress.js';
+
+interface VerifyFlags extends EndpointFlags {
+  readonly deep?: true;
+  readonly repair?: true;
+  readonly apply?: true;
+  readonly from?: string;
+}
+
+type Repaired = VerificationFinding & Pick<RepairOutcome, 'state' | 'reason'>;
+
+const meaningOf: Readonly<Record<VerificationFinding['cause'], string>> = {
+  log: 'an event is missing or damaged',
+  row: 'the row is not the result of its events',
+  order: 'the merge depends on the order of events',
+  impure: 'the policy is not pure',
+  result: 'its events give another result than in other regions',
+};
+
+const exitCodeOfOutcome = {
+  equal: exitCodes.ok,
+  different: exitCodes.failedCheck,
+  incomplete: exitCodes.notConverged,
+};
+
+export function addVerifyCommand(program: Command, invocation: Invocation): void {
+  addEndpointOptions(
+    program
+      .command('verify')
+      .description('compare the entities of all regions; exits with 1 if they differ, with 5 if it is incomplete')
+      .argument('[type]', 'only entities of this type')
+      .argument('[id]', 'only this entity'),
+  )
+    .option('--deep', 'also check every event, and replay every entity')
+    .option('--repair', 'fetch damaged events, and rebuild the entities that differ; needs the role admin')
+    .option('--apply', 'with --repair: make the change, and verify again; without it, only show what would change')
+    .option('--from <region>', 'with --repair: trust this region where no hash proves an event or a base')
+    .action((type: string | undefined, id: string | undefined, flags: VerifyFlags) =>
+      invocation.run(async (output) => {
+        if (!flags.repair && (flags.apply || flags.from !== undefined)) throw usage('--apply and --from need --repair');
+        const regions = await connectRegions(flags);
+        const region = chooseRegion(regions, flags.region);
+        const compare = (): Promise<VerificationResult> => {
+          let entities = 0;
+          return withProgress(
+            output,
+            () => `${entities} entities compared`,
+            () => verify(region, { type, id, deep: flags.deep === true }, (count) => (entities = count)),
+          );
+        };
+        const found = await compare();
+        const repairs: Repaired[] = [];
+        for (const finding of flags.repair ? found.findings : []) {
+          const { state, reason } = await repairIn(regions, finding, flags);
+          repairs.push({ ...finding, state, reason });
+        }
+        const result = flags.apply && repairs.length > 0 ? await compare() : found;
+        output.answer({ ...result, ...(flags.repair && { repairs }) }, () => {
+          for (const one of repairs) output.say(`${describe(one)}: ${one.state}${one.reason === null ? '' : `, because ${one.reason}`}`);
+          show(output, repairs.length > 0 && !flags.apply ? { ...result, findings: [] } : result);
+          if (repairs.length > 0 && !flags.apply) output.say(dryRunNote);
+        });
+        return exitCodeOfOutcome[result.outcome];
+      }),
+    );
+}
+
+/** Each region repairs itself, and only for its own operator. One that cannot does not keep the others from it. */
+async function repairIn(
+  regions: readonly RegionClient[],
+  finding: VerificationFinding,
+  { from, apply }: VerifyFlags,
+): Promise<Pick<RepairOutcome, 'state' | 'reason'>> {
+  const region = regions.find((one) => one.region === finding.region);
+  if (!region) return { state: 'refused', reason: `the command has no endpoint of ${finding.region}` };
+  if (from === finding.region && finding.cause === 'result') return { state: 'sound', reason: null };
+  try {
+    return await repair(region, finding, { from: from === finding.region ? undefined : from, dryRun: apply !== true });
+  } catch (error) {
+    const isOfEntity = error instanceof RequestRefused && error.code !== 'permission_denied' && error.code !== 'invalid_request';
+    if (isOfEntity || error instanceof NoResponse) return { state: 'refused', reason: error.message };
+    throw error;
+  }
+}
+
+function describe({ region, type, id, cause, events }: VerificationFinding): string {
+  const name = type === null ? 'an unknown entity' : `${type}/${id}`;
+  return `${name} in ${region}: ${cause} (${[meaningOf[cause], ...events.slice(0, 3)].join(', ')})`;
+}
+
+function show(output: Output, { outcome, entities, findings, skipped }: VerificationResult): void {
+  for (const finding of findings) output.say(describe(finding));
+  for (const reason of skipped) output.say(reason);
+  output.say(`${outcome}: ${entities} ${entities === 1 ? 'entity' : 'entities'} compared`);
+}

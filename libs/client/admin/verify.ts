@@ -1,0 +1,68 @@
+import type { LastVerificationResponse, RepairResponse, VerificationResponse } from '@atoll/api/admin-responses.js';
+import { repairEventsMax } from '@atoll/api/limits.js';
+import type { AdminClient } from './operations.js';
+
+/** An entity that is wrong in one region. `events`: those that are missing or damaged there. */
+export type VerificationFinding = Omit<VerificationResponse['findings'][number], 'event'> & {
+  readonly events: readonly string[];
+};
+export type RepairOutcome = RepairResponse;
+export type LastVerification = LastVerificationResponse;
+
+export interface VerificationResult {
+  /** `incomplete`: nothing differs, but something was not compared. */
+  readonly outcome: 'equal' | 'different' | 'incomplete';
+  readonly entities: number;
+  readonly findings: readonly VerificationFinding[];
+  /** What was not compared, and why. */
+  readonly skipped: readonly string[];
+}
+
+const skippedMax = 100;
+/** The longest wait that a region accepts. */
+const maxWaitMillis = 30_000;
+
+/**
+ * Compares the entities of all regions while they write. It changes no entity, and ends after 1,000 findings.
+ *
+ * @param onProgress receives the number of entities that are compared so far
+ */
+export async function verify(
+  region: AdminClient,
+  request: { readonly type?: string | undefined; readonly id?: string | undefined; readonly deep: boolean },
+  onProgress?: (entities: number) => void,
+): Promise<VerificationResult> {
+  const findings = new Map<string, VerificationFinding>();
+  const skipped = new Set<string>();
+  let entities = 0;
+  let after: string | undefined;
+  do {
+    const step: VerificationResponse = await region.post('/v1/admin/verify', { ...request, after }, { maxWaitMillis });
+    for (const { event, ...finding } of step.findings) {
+      const key = `${finding.region} ${finding.type}/${finding.id ?? event}`;
+      const events = [...(findings.get(key)?.events ?? []), ...(event === null ? [] : [event])];
+      findings.set(key, { ...finding, events: events.slice(0, repairEventsMax) });
+    }
+    for (const reason of step.skipped) if (skipped.size < skippedMax) skipped.add(reason);
+    entities += step.entities;
+    onProgress?.(entities);
+    after = step.next ?? undefined;
+  } while (after !== undefined);
+  const outcome = findings.size > 0 ? 'different' : skipped.size > 0 ? 'incomplete' : 'equal';
+  return { outcome, entities, findings: [...findings.values()], skipped: [...skipped] };
+}
+
+/** Repairs a finding. `region` must be the one that it names. */
+export function repair(
+  region: AdminClient,
+  { type, id, events }: Pick<VerificationFinding, 'type' | 'id' | 'events'>,
+  options: { readonly from?: string | undefined; readonly dryRun: boolean },
+): Promise<RepairOutcome> {
+  const entity = type === null || id === null ? undefined : { type, id };
+  return region.post('/v1/admin/repair', { entity, events, ...options }, { maxWaitMillis });
+}
+
+/** The last verification of all types that a region has made, also in the background. */
+export function readLastVerification(region: AdminClient): Promise<LastVerification> {
+  return region.get('/v1/admin/verification');
+}

@@ -1,0 +1,98 @@
+import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  count,
+  flag,
+  list,
+  mapped,
+  object,
+  oneOf,
+  optional,
+  pair,
+  text,
+} from '@atoll/core/encoding/codec.js';
+import { entityIdLengthMax } from '@atoll/core/events/event-codec.js';
+import { shardsMax } from '@atoll/core/events/sharding.js';
+import { causes } from '../ports/verification.js';
+import { actor, entityFields } from './command-codec.js';
+
+/* The messages of a verification (PROTOCOL §18). None of them changes anything in the region that receives it. */
+
+/** Entities that one response covers. */
+export const rangeEntitiesMax = 8_192;
+/** Entities that one request examines, and suspects in one response about the log. */
+export const suspectsMax = 16;
+const actorsMax = 10_000;
+
+/** A version vector for each shard. It is sent for each range, so it names each actor once. */
+const cut = mapped(pair(list(actor, actorsMax), list(list(count(), actorsMax), shardsMax)), {
+  write(vectors: readonly VersionVector[]) {
+    const actors = [...new Set(vectors.flatMap((vector) => [...vector.keys()]))];
+    return [actors, vectors.map((vector) => actors.map((one) => seqOf(vector, one)))] as const;
+  },
+  read: ([actors, shards]): readonly VersionVector[] =>
+    shards.map(
+      (seqs) => new Map(actors.map((one, at) => [one, seqs[at] ?? 0] as const).filter(([, seq]) => seq > 0)),
+    ),
+});
+
+/** An id, or the first text after it. */
+export const idBound = text(entityIdLengthMax + 1);
+export const logPlace = object({ shard: count(shardsMax), actor: text(200), seq: count() });
+const digest = text(64);
+/** `rules` is a digest of the rules by which the sender computes states of the type. */
+const comparison = { type: entityFields.type, rules: digest, cut };
+
+/** An event or a base. */
+export const storedText = text(8 * 1024 * 1024);
+
+export const verificationRequests = {
+  /** Asks for the applied cursors. */
+  applied: {},
+  /**
+   * Asks for digests of the ids from `from` on and before `to`. Each level divides the buckets of the level before, of which only
+   * those in `within` are read.
+   */
+  digests: {
+    ...comparison,
+    from: idBound,
+    to: optional(idBound),
+    isDeep: flag,
+    level: count(3),
+    within: list(text(8), 2_048),
+  },
+  examine: { ...comparison, ids: list(entityFields.id, suspectsMax) },
+  /** Asks a region to check the next part of its own log. */
+  chain: { from: logPlace },
+  /** Asks for an event, or for the base of an entity. The response is `stored`. */
+  logged: { place: logPlace },
+  base: entityFields,
+};
+
+export const verificationResponses = {
+  applied: { cut },
+  /** `wrong`: the ids that the region suspects by itself. `to`: it has ended before this id, because the range is too large. */
+  digests: {
+    digests: list(pair(idBound, digest), rangeEntitiesMax),
+    wrong: list(idBound, rangeEntitiesMax),
+    entities: count(),
+    to: optional(idBound),
+  },
+  /**
+   * In the order of the request. `replay` is absent if the region cannot replay the entity, and `problem` then says why. `absent`: an
+   * event that the entity names, and that retention may have deleted.
+   */
+  examined: {
+    entities: list(
+      object({ replay: optional(digest), cause: optional(oneOf(...causes)), problem: optional(text(500)), absent: optional(logPlace) }),
+      suspectsMax,
+    ),
+  },
+  stored: { text: optional(storedText) },
+  rebuilt: {},
+  /** `withoutRow`: entities with an applied event and no row. A missing event has no `entity`. */
+  chain: {
+    damaged: list(object({ place: logPlace, entity: optional(object(entityFields)) }), suspectsMax),
+    withoutRow: list(object(entityFields), rangeEntitiesMax),
+    next: optional(logPlace),
+  },
+};

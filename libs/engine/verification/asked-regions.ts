@@ -1,0 +1,104 @@
+import { emptyVector, intersection, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { sameDot } from '@atoll/core/clocks/dot.js';
+import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
+import type { StoredEvent } from '@atoll/core/events/event.js';
+import { PeerUnavailable } from '../ports/peers.js';
+import type { Request, Response } from '../protocol/messages.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { verificationRequests } from '../protocol/verification-messages.js';
+import { isTransient } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { LogPlace } from './check-chain.js';
+import { rulesOf } from './entity-checks.js';
+
+export type VerificationMessage = Extract<Request, { readonly kind: keyof typeof verificationRequests }>;
+type ResponseOf<Kind> = Extract<Response, { readonly kind: Kind }>;
+
+export interface AskedRegionsParts {
+  readonly requests: PeerRequests;
+  /** The response of this region. @throws OperatingError */
+  readonly serve: (request: VerificationMessage) => Promise<Response>;
+}
+
+const cursorsMillisMax = 3_000;
+const responseMillisMax = 20_000;
+
+/** The regions that take part in one step of a verification, or in one repair. One that fails a request is not asked again. */
+export class AskedRegions {
+  /** Why regions were left out. */
+  readonly failures: string[] = [];
+  /** By shard: what all responding regions have applied. The state of an entity at a cut never changes. */
+  cut: readonly VersionVector[] = [];
+  private responding: readonly string[];
+
+  /** @param all sorted, with this region and without removed ones */
+  private constructor(
+    private readonly context: RegionContext,
+    private readonly parts: AskedRegionsParts,
+    readonly all: readonly string[],
+  ) {
+    this.responding = all;
+  }
+
+  /** Takes a new cut. @throws LogUnavailable */
+  static async now(context: RegionContext, parts: AskedRegionsParts): Promise<AskedRegions> {
+    const owners = await context.log.owners();
+    const isRemoved = (region: string): boolean =>
+      region !== context.identity.region && owners.every(({ actors }) => actors.removed.get(region)?.isComplete);
+    const regions = new AskedRegions(context, parts, context.allRegions.filter((one) => !isRemoved(one)).sort());
+    const cuts = [...(await regions.ask({ kind: 'applied' }, 'applied')).values()];
+    regions.cut = owners.map((_owner, shard) => {
+      const [first = emptyVector, ...others] = cuts.map(({ cut }) => cut[shard] ?? emptyVector);
+      return others.reduce(intersection, first);
+    });
+    return regions;
+  }
+
+  get others(): readonly string[] {
+    return this.all.filter((region) => region !== this.context.identity.region);
+  }
+
+  /** The fields that all requests about entities have. */
+  about(type: EntityType) {
+    return { type: type.name, rules: rulesOf(this.context, type), cut: this.cut };
+  }
+
+  /** The responses by region. */
+  async ask<Kind extends Response['kind']>(
+    request: VerificationMessage,
+    kind: Kind,
+    regions = this.all,
+  ): Promise<ReadonlyMap<string, ResponseOf<Kind>>> {
+    const { requests, serve } = this.parts;
+    const millisMax = request.kind === 'applied' ? cursorsMillisMax : responseMillisMax;
+    const askOne = async (region: string): Promise<[string, ResponseOf<Kind>][]> => {
+      try {
+        const isOwn = region === this.context.identity.region;
+        const response = await (isOwn ? serve(request) : requests.one(region, request, { kind, millisMax }));
+        return [[region, response as ResponseOf<Kind>]];
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        const reason = error instanceof PeerUnavailable ? 'it does not respond' : error.message;
+        this.failures.push(`${region} was not compared: ${reason}`);
+        this.responding = this.responding.filter((other) => other !== region);
+        return [];
+      }
+    };
+    const asked = regions.filter((region) => this.responding.includes(region));
+    return new Map((await Promise.all(asked.map(askOne))).flat());
+  }
+
+  /** By region: the event that it claims to store in a place. Nothing proves it. */
+  async events(place: LogPlace, regions: readonly string[]): Promise<ReadonlyMap<string, StoredEvent>> {
+    const { hashing } = this.context;
+    const offers = new Map<string, StoredEvent>();
+    for (const [region, { text = '' }] of await this.ask({ kind: 'logged', place }, 'stored', regions)) {
+      const event = decodeStoredEvent(text);
+      const bytes = hashing.utf8(text);
+      if (event?.shard === place.shard && sameDot(event.dot, place))
+        offers.set(region, { event, bytes, hash: hashing.sha256Hex(bytes) });
+    }
+    return offers;
+  }
+}

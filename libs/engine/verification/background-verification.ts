@@ -1,0 +1,100 @@
+import { OperatingError } from '@atoll/core/errors.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
+import type { VerificationResults } from '../ports/verification.js';
+import { isTransient } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { Runnable } from '../runtime/runnable.js';
+import { Signal } from '../runtime/signal.js';
+import type { VerificationRuns } from './verification-runs.js';
+
+export interface BackgroundVerificationParts {
+  readonly runs: VerificationRuns;
+  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'refusal'>;
+}
+
+/** Each process reads the results for its gauges so often. */
+const checkMillis = 60_000;
+/** After its start, a process has other work: deploys and catching up. */
+const startDelayMillis = 15 * 60_000;
+/** The next run after one that was incomplete or has found differences. */
+const repeatMillis = 3_600_000;
+/** A step that skips something is repeated for so long. A restart of a region must not cost a run of several days. */
+const patienceMillis = 10 * 60_000;
+/** The pause after a step is so many times as long as the step. */
+const restFactor = 9;
+
+/**
+ * Verifies deeply and slowly, in the process that owns shard 0. It never repairs. The database has its position, so the next owner
+ * continues the run.
+ */
+export class BackgroundVerification implements Runnable {
+  private readonly wake = new Signal();
+  private isStopping = false;
+  /** Since when the next step skips something. */
+  private skipsSinceMillis: number | undefined;
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: BackgroundVerificationParts,
+  ) {}
+
+  start(): void {
+    void this.run();
+  }
+
+  /** Does not wait for a step: it only reads, and can wait long for a silent region. */
+  stop(): void {
+    this.isStopping = true;
+    this.wake.notify();
+  }
+
+  private async run(): Promise<void> {
+    const { clock, timing } = this.context;
+    const idleMillis = Math.min(checkMillis, timing.verifyMillis || Infinity);
+    const notBeforeMillis = clock.monotonicMillis() + Math.min(startDelayMillis, timing.verifyMillis);
+    for (let pauseMillis = idleMillis; ; ) {
+      await this.wake.wait(clock, pauseMillis);
+      if (this.isStopping) return;
+      const beganMillis = clock.monotonicMillis();
+      try {
+        const results = await this.parts.runs.results();
+        const hasAdvanced = beganMillis >= notBeforeMillis && (await this.advance(results));
+        pauseMillis = hasAdvanced ? restFactor * (clock.monotonicMillis() - beganMillis) : idleMillis;
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        pauseMillis = idleMillis;
+      }
+    }
+  }
+
+  /** @returns false if nothing is due, or the step has to be repeated */
+  private async advance(results: VerificationResults): Promise<boolean> {
+    const { log, clock, timing, telemetry } = this.context;
+    const { runs, workQueue, lifecycle } = this.parts;
+    if (timing.verifyMillis === 0 || !workQueue.stateOf(0) || lifecycle.refusal) return false;
+    // The token of the next step, or the time at which the last run has ended.
+    const stored = (await log.verificationRecord('background')) ?? '0';
+    const endedMillis = Number(stored);
+    const isClean = results.last?.isComplete === true && Object.values(results.differences).every((count) => count === 0);
+    const pauseMillis = Math.min(timing.verifyMillis, isClean ? Infinity : repeatMillis);
+    if (Math.abs(clock.wallMillis() - endedMillis) < pauseMillis) return false;
+    const after = Number.isNaN(endedMillis) ? stored : undefined;
+    const { findings, skipped, next } = await runs.step({ isDeep: true, after }).catch(async (error: unknown) => {
+      // The keys or the release have changed, or the database is a copy.
+      if (error instanceof OperatingError) await log.saveVerificationRecord('background', '0');
+      throw error;
+    });
+    if (skipped.length === 0) this.skipsSinceMillis = undefined;
+    else {
+      this.skipsSinceMillis ??= clock.monotonicMillis();
+      const waitedMillis = clock.monotonicMillis() - this.skipsSinceMillis;
+      if (waitedMillis < Math.min(patienceMillis, timing.verifyMillis)) return false;
+      telemetry.log('warn', 'the verification is incomplete', { reason: skipped[0] });
+    }
+    for (const finding of findings) telemetry.log('error', 'the verification has found a difference', { ...finding });
+    await log.saveVerificationRecord('background', next ?? String(Math.round(clock.wallMillis())));
+    return next !== undefined;
+  }
+}

@@ -1,0 +1,96 @@
+import { OperatingError } from '@atoll/core/errors.js';
+import { vectorOf } from '../anti-entropy/region-cursors.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
+import type { OwnedShards } from '../executor/build-executor.js';
+import type { History } from '../history/build-history.js';
+import type { Response } from '../protocol/messages.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { RequestHandlers } from '../protocol/request-router.js';
+import type { Replication } from '../replication/build-replication.js';
+import { mapStorageErrors } from '../runtime/errors.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import type { ShardMemory } from '../shard/build-shard-memory.js';
+import type { VerificationMessage } from './asked-regions.js';
+import { BackgroundVerification } from './background-verification.js';
+import { checkChain } from './check-chain.js';
+import { EntityChecks } from './entity-checks.js';
+import { EntityRebuilds } from './entity-rebuilds.js';
+import { VerificationRuns } from './verification-runs.js';
+
+/** Requests that a process serves at once. Each holds a page of rows or events. */
+const requestsMax = 8;
+
+/** Compares the regions, responds to those that compare, and rebuilds entities for a repair. */
+export function buildVerification(
+  context: RegionContext,
+  {
+    owned: { workQueue },
+    memory: { cache },
+    history: { checkpoints },
+    replication: { stable },
+    lifecycle,
+    requests,
+  }: {
+    readonly owned: OwnedShards;
+    readonly memory: ShardMemory;
+    readonly history: History;
+    readonly replication: Replication;
+    readonly lifecycle: Pick<RegionLifecycle, 'refusal'>;
+    readonly requests: PeerRequests;
+  },
+) {
+  let inProgress = 0;
+  const serve = async (request: VerificationMessage): Promise<Response> => {
+    if (lifecycle.refusal) throw lifecycle.refusal;
+    if (inProgress === requestsMax) throw new OperatingError('overloaded', 'too many verifications run at once');
+    inProgress += 1;
+    try {
+      return await mapStorageErrors(() => respond(context, request));
+    } finally {
+      inProgress -= 1;
+    }
+  };
+  const rebuilds = new EntityRebuilds(context, { workQueue, cache, checkpoints, stable });
+  const handlers = {
+    applied: { serve },
+    chain: { serve },
+    digests: { serve },
+    examine: { serve },
+    logged: { serve },
+    base: { serve },
+    rebuild: {
+      authorize() {
+        throw new OperatingError('permission_denied', 'only an operator of this region can repair it');
+      },
+      async execute(request, shard) {
+        await mapStorageErrors(() => rebuilds.rebuild(request, shard));
+        return { kind: 'rebuilt' };
+      },
+    },
+  } satisfies RequestHandlers;
+  const runs = new VerificationRuns(context, { requests, serve });
+  return { handlers, serve, runs, runnable: new BackgroundVerification(context, { runs, workQueue, lifecycle }) };
+}
+
+async function respond(context: RegionContext, request: VerificationMessage): Promise<Response> {
+  const { log, hashing, identity, limits } = context;
+  const stored = (text: string | null | undefined): Response => ({ kind: 'stored', ...(text && { text }) });
+  switch (request.kind) {
+    case 'applied':
+      return { kind: 'applied', cut: [...(await log.cursors()).values()].map((rows) => vectorOf(rows, 'applied')) };
+    case 'chain':
+      return checkChain(context, request.from);
+    case 'digests':
+      return (await EntityChecks.at(context, request)).digests(request);
+    case 'examine':
+      return (await EntityChecks.at(context, request)).examine(request.ids);
+    case 'logged': {
+      const { shard, actor, seq } = request.place;
+      if (shard >= identity.shards) throw new OperatingError('invalid_request', `there is no shard ${shard}`);
+      const [row] = await log.eventRows({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
+      return stored(row?.seq === seq ? hashing.fromUtf8(row.bytes) : undefined);
+    }
+    case 'base':
+      return stored((await log.bases([{ type: request.type, id: request.id }], limits.entityBytesMax))[0]);
+  }
+}

@@ -1,0 +1,79 @@
+import { withoutDots, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { EntityConflicts } from '@atoll/core/conflicts/entity-conflicts.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey } from '@atoll/core/events/event.js';
+import { combineDependencies } from '@atoll/core/sessions/dependencies.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
+import { isWaitingFor } from '../ports/pending-rows.js';
+import type { Request } from '../protocol/messages.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { typeNamed } from '../shard/committed-entities.js';
+import type { EntityCache } from '../shard/entity-cache.js';
+import { storedVector, type ShardState } from '../shard/shard-state.js';
+import { EntityChecks } from './entity-checks.js';
+
+type RebuildRequest = Extract<Request, { readonly kind: 'rebuild' }>;
+
+export interface EntityRebuildsParts {
+  readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay'>;
+  readonly cache: Pick<EntityCache, 'remove'>;
+  readonly checkpoints: Pick<EntityCheckpoints, 'forget'>;
+  readonly stable: (shard: number) => VersionVector;
+}
+
+/** Replaces the row of an entity by the replay of its log, in the owner of its shard. It creates no event (INV-5). */
+export class EntityRebuilds {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: EntityRebuildsParts,
+  ) {}
+
+  /** @throws OperatingError; LogUnavailable */
+  async rebuild(request: RebuildRequest, shard: ShardState): Promise<void> {
+    const { workQueue } = this.parts;
+    await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));
+    // Events may wait for what the damaged row lacked, or could not be stored because it was unreadable.
+    workQueue.replay(shard.shard, { type: request.type, id: request.id });
+    for (const [actor, { reason }] of shard.stoppedStreams) if (reason === 'refused') shard.stoppedStreams.delete(actor);
+  }
+
+  private async replace({ type: name, id, base, baseBefore }: RebuildRequest, shard: ShardState): Promise<void> {
+    const { log, hashing, userTypes } = this.context;
+    const { cache, checkpoints, stable } = this.parts;
+    const entity = { type: name, id };
+    const key = entityKey(entity);
+    const type = typeNamed(name, userTypes);
+    // No replay reads an undecided event, and later events of its actor may be applied.
+    const unapplied = [...shard.unapplied.ofEntity(key)].filter((row) => !isWaitingFor(row, 'undecided'));
+    const applied = withoutDots(storedVector(shard), unapplied.map(({ dot }) => dot));
+    const checks = new EntityChecks(this.context, type, () => applied);
+    const storedBase = await checks.baseOf(entity);
+    const changed = new OperatingError('unavailable', `the base or the owner of ${key} has changed; repeat the repair`);
+    if (hashing.sha256OfText(storedBase ?? '') !== baseBefore) throw changed;
+    const { state, history, base: newBase } = await checks.rebuilt(entity, base);
+    const conflicts = new EntityConflicts({ summary: undefined, conflicts: undefined });
+    conflicts.replace(type, state.copies, await log.trackedConflicts(entity, stable(shard.shard)));
+    const whole = {
+      ...state,
+      conflicts: conflicts.known(stable(shard.shard)).summary,
+      dependencies: combineDependencies(undefined, history.dependencies, stable),
+    };
+    const value = storedValue(type, state);
+    const row = { state: canonicalText(encodeEntity(type, whole)), value: value === undefined ? null : canonicalText(value) };
+    // Before the statement, whose outcome may stay unknown. Only a commit fills the cache again.
+    cache.remove(key);
+    checkpoints.forget(key);
+    const isReplaced = await log.replaceEntity({
+      entity,
+      shard: shard.shard,
+      fence: shard.fence,
+      row: state.events === 0 ? undefined : row,
+      baseBefore: storedBase,
+      base: base === undefined ? undefined : { state: base, events: newBase.state.events },
+    });
+    if (!isReplaced) throw changed;
+  }
+}

@@ -1,0 +1,167 @@
+import { dotKey, formatDot, parseDot } from '@atoll/core/clocks/dot.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
+import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import type { RepairRequest, RepairResult } from '../ports/verification.js';
+import type { RequestRouter } from '../protocol/request-router.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { typeNamed } from '../shard/committed-entities.js';
+import { AskedRegions, type AskedRegionsParts } from './asked-regions.js';
+import { checkStream, type LogPlace } from './check-chain.js';
+import { causeOf } from './comparison.js';
+import { EntityChecks, type Examined } from './entity-checks.js';
+
+export interface RepairParts extends AskedRegionsParts {
+  readonly router: Pick<RequestRouter, 'sendToOwner'>;
+}
+
+/** Events that one repair restores. A database that lacks more is replaced. */
+const restoredMax = 256;
+
+/** The repair cannot prove that its result would be right. */
+class Refused extends Error {
+  override readonly name = 'Refused';
+}
+
+/**
+ * Repairs one entity in this region, for an operator of this region (PROTOCOL §18):
+ *
+ *     restore its events ──► compare its replay with those of the others ──► rebuild the row, in the owner of its shard
+ *                                     │ differs                                   ▲
+ *                                     └──► take the base of the others ───────────┘
+ */
+export class Repair {
+  private readonly restored = new Set<string>();
+
+  private constructor(
+    private readonly context: RegionContext,
+    private readonly parts: RepairParts,
+    private readonly regions: AskedRegions,
+    private readonly request: RepairRequest,
+  ) {}
+
+  /** @throws OperatingError invalid_request, unknown_type, owner_moved; LogUnavailable */
+  static async run(context: RegionContext, parts: RepairParts, request: RepairRequest): Promise<RepairResult> {
+    const { entity, events, from, dryRun } = request;
+    const places = events.map((text) => {
+      const parsed = parseDot(text);
+      if (parsed && parsed.shard < context.identity.shards) return { shard: parsed.shard, ...parsed.dot };
+      throw new OperatingError('invalid_request', `${text} is not an event; expected actor:shard:seq`);
+    });
+    if (!entity && places.length === 0) throw new OperatingError('invalid_request', 'name an entity or an event');
+    // Events of the service itself have no rows to rebuild.
+    const hasRow = entity !== undefined && (places.length === 0 || context.userTypes.has(entity.type));
+    if (hasRow) typeNamed(entity.type, context.userTypes);
+    const regions = await AskedRegions.now(context, parts);
+    if (from !== undefined && !regions.others.includes(from))
+      throw new OperatingError('invalid_request', `'${from}' is not another region`);
+    const repair = new Repair(context, parts, regions, request);
+    try {
+      for (const place of places) await repair.restore(place);
+      const isRebuilt = hasRow && (await repair.repairEntity(entity));
+      const { size } = repair.restored;
+      const state = !isRebuilt && size === 0 ? 'sound' : dryRun ? 'repairable' : 'repaired';
+      return { state, events: size, reason: undefined };
+    } catch (error) {
+      if (!(error instanceof Refused)) throw error;
+      return { state: 'refused', events: repair.restored.size, reason: [error.message, ...regions.failures].join('; ') };
+    }
+  }
+
+  /** @returns whether the row is rebuilt */
+  private async repairEntity(entity: EntityRef): Promise<boolean> {
+    const { context, regions, request } = this;
+    const type = typeNamed(entity.type, context.userTypes);
+    const shard = shardOfEntity(entity, { shards: context.identity.shards, types: context.types });
+    const about = regions.about(type);
+    const checks = await EntityChecks.at(context, about);
+    const isLogRight = (): boolean => !request.dryRun || this.restored.size === 0;
+    for (let count = -1; count < this.restored.size && isLogRight(); ) {
+      count = this.restored.size;
+      const { damaged = [], absent = [] } = (await checks.history(entity)) ?? {};
+      for (const dot of damaged) await this.restore({ shard, ...dot });
+      for (const dot of absent) await this.restoreAbsent({ shard, ...dot }, entity);
+    }
+    // What else is wrong shows only when the events are restored.
+    if (!isLogRight()) return false;
+    const baseBefore = await checks.baseOf(entity);
+    const responses = await regions.ask({ kind: 'examine', ...about, ids: [entity.id] }, 'examined');
+    const all = new Map<string, Examined>([...responses].map(([region, { entities }]) => [region, entities[0] ?? {}]));
+    const own: Examined = all.get(context.identity.region) ?? {};
+    const others = regions.others.flatMap((region) => all.get(region) ?? []);
+    if (own.cause === 'impure')
+      throw new Refused('a policy is not pure; deploy one that is');
+    if (own.cause === 'log') throw new Refused('its log is still damaged');
+    const trusted = this.trusted(all, ({ replay }) => replay)?.replay;
+    const isConfirmed =
+      own.replay !== undefined &&
+      (request.from !== undefined
+        ? own.replay === trusted
+        : causeOf(own, [own, ...others]) !== 'result' && this.hasWitness(own, others));
+    if (isConfirmed && own.cause === undefined) return false;
+    const base = isConfirmed ? undefined : await this.findBase(checks, entity, trusted);
+    if (request.dryRun) return true;
+    const { hashing } = context;
+    const change = { baseBefore: hashing.sha256OfText(baseBefore ?? ''), ...(base !== undefined && { base }) };
+    await this.parts.router.sendToOwner({ kind: 'rebuild', shard, ...entity, ...change });
+    return true;
+  }
+
+  /** Whether another region has the same replay. If the row names events that are gone, the row of that region must be right too. */
+  private hasWitness({ replay, absent }: Examined, others: readonly Examined[]): boolean {
+    if (this.regions.others.length === 0) return absent === undefined;
+    return others.some((one) => one.replay === replay && (absent === undefined || one.cause === undefined));
+  }
+
+  /** A base of another region with which the events of this region give the trusted replay. */
+  private async findBase(checks: EntityChecks, entity: EntityRef, trusted: string | undefined): Promise<string> {
+    if (trusted === undefined)
+      throw new Refused('its replay is not confirmed, and fewer than two other regions, or not all, agree; name the right one with --from');
+    const sources = this.request.from === undefined ? this.regions.others : [this.request.from];
+    for (const { text } of (await this.regions.ask({ kind: 'base', ...entity }, 'stored', sources)).values())
+      if (text !== undefined && (await checks.replayFrom(entity, text)) === trusted) return text;
+    throw new Refused(
+      'its events give another result here, also with the base of another region. Verify with --deep, and compare the code of the regions',
+    );
+  }
+
+  /** Restores an event, and first its damaged successors: each names the hash of the one before. */
+  private async restore(place: LogPlace): Promise<void> {
+    const { shard, actor, seq } = place;
+    const cursor = (await this.context.log.cursors()).get(shard)?.find((one) => one.actor === actor);
+    if (!cursor || seq > cursor.stored) throw new Refused(`this region has never stored ${formatDot(place, shard)}`);
+    const { events } = await checkStream(this.context, { shard, cursor, from: seq, limit: restoredMax });
+    const end = events.findIndex(({ dot, isIntact }, at) => isIntact || dot.seq !== seq + at);
+    const damaged = events.slice(0, end < 0 ? undefined : end);
+    let hash = damaged.at(-1)?.namedHash;
+    for (const { dot } of damaged.toReversed()) {
+      const offers = await this.regions.events({ shard, ...dot }, this.regions.others);
+      const found =
+        hash === undefined ? this.trusted(offers, (one) => one.hash) : [...offers.values()].find((one) => one.hash === hash);
+      if (!found) throw new Refused(`no other region returns ${formatDot(dot, shard)} with a hash that can be trusted`);
+      await this.store(found);
+      hash = found.event.prev;
+    }
+  }
+
+  /** No chain proves such an event, so it is trusted as a base is. The others may have deleted it too. */
+  private async restoreAbsent(place: LogPlace, entity: EntityRef): Promise<void> {
+    const found = this.trusted(await this.regions.events(place, this.regions.others), ({ hash }) => hash);
+    if (found && entityKey(found.event.entity) === entityKey(entity)) await this.store(found);
+  }
+
+  private async store(stored: StoredEvent): Promise<void> {
+    if (this.restored.size === restoredMax) throw new Refused(`more than ${restoredMax} events are damaged; repeat the repair`);
+    if (!this.request.dryRun) await this.context.log.restoreEvent(stored);
+    this.restored.add(`${stored.event.shard} ${dotKey(stored.event.dot)}`);
+  }
+
+  /** The offer of the region that the operator names, or that of all other regions, if they are at least two. */
+  private trusted<Offer>(offers: ReadonlyMap<string, Offer>, digestOf: (offer: Offer) => string | undefined): Offer | undefined {
+    const { from } = this.request;
+    if (from !== undefined) return offers.get(from);
+    const [first, ...rest] = this.regions.others.map((region) => offers.get(region));
+    if (first === undefined || rest.length === 0) return undefined;
+    return rest.every((offer) => offer !== undefined && digestOf(offer) === digestOf(first)) ? first : undefined;
+  }
+}

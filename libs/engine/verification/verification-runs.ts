@@ -1,0 +1,152 @@
+import { count, flag, list, object, optional, text, type Codec, type TypeOf } from '@atoll/core/encoding/codec.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey } from '@atoll/core/events/event.js';
+import {
+  causes,
+  findingsMax,
+  type Finding,
+  type VerificationRequest,
+  type VerificationResults,
+  type VerificationStep,
+} from '../ports/verification.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { typeNamed } from '../shard/committed-entities.js';
+import { AskedRegions, type AskedRegionsParts } from './asked-regions.js';
+import { Comparison, position } from './comparison.js';
+
+const differences = object({ log: count(), row: count(), order: count(), impure: count(), result: count() });
+const noDifferences = { log: 0, row: 0, order: 0, impure: 0, result: 0 };
+
+/** A run between two steps. The caller keeps it, so that each step can reach another process. */
+const progress = object({
+  position: optional(position),
+  entities: count(),
+  differences,
+  /** A short hash of each entity and region that was named. */
+  named: list(text(8), findingsMax),
+  isComplete: flag,
+});
+type Progress = TypeOf<typeof progress>;
+const beginning: Progress = { entities: 0, differences: noDifferences, named: [], isComplete: true };
+
+const storedResults = object({
+  /** The database that made them: a copy of it has verified nothing. */
+  actor: text(200),
+  last: optional(object({ endedMillis: count(), isDeep: flag, isComplete: flag, entities: count(), findings: count() })),
+  completeMillis: optional(count()),
+  differences,
+  /** A deep run has found some of the differences, so only a deep run ends them. */
+  needsDeepRun: flag,
+});
+
+type Results = VerificationResults & { readonly needsDeepRun: boolean };
+
+/** Takes the steps of verifications, and keeps the results of those that cover all types. Methods throw `LogUnavailable`. */
+export class VerificationRuns {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: AskedRegionsParts,
+  ) {}
+
+  /** @throws OperatingError unknown_type, invalid_request */
+  async step(request: VerificationRequest): Promise<VerificationStep> {
+    const { context } = this;
+    if (request.type !== undefined) typeNamed(request.type, context.userTypes);
+    else if (request.id !== undefined) throw new OperatingError('invalid_request', 'an id needs a type');
+    const before = this.readToken(request);
+    const regions = await AskedRegions.now(context, this.parts);
+    const comparison = new Comparison(context, regions, request);
+    const next = await comparison.step(before.position);
+    const skipped = [...regions.failures, ...comparison.skipped];
+    const { findings, ...counted } = this.count(before, comparison.findings);
+    const isFull = counted.named.length === findingsMax;
+    if (isFull) skipped.push(`the verification has ended after ${findingsMax} findings`);
+    const now: Progress = {
+      ...counted,
+      ...(next && !isFull && { position: next }),
+      entities: before.entities + comparison.entities,
+      isComplete: before.isComplete && skipped.length === 0,
+    };
+    if (request.type === undefined && (!now.position || findings.length > 0)) await this.save(now, request.isDeep);
+    return { entities: comparison.entities, findings, skipped, next: now.position && this.tokenOf(request, now) };
+  }
+
+  /** Also sets the gauges. */
+  async results(): Promise<Results> {
+    const { log, identity, telemetry } = this.context;
+    const stored = decodeOrNothing(storedResults, await log.verificationRecord('results'));
+    const results: Results = stored?.actor === identity.actor ? stored : { differences: noDifferences, needsDeepRun: false };
+    for (const cause of causes) telemetry.gauge('verification_differences', results.differences[cause], { cause });
+    telemetry.gauge('verification_complete_timestamp_seconds', (results.completeMillis ?? 0) / 1_000);
+    return results;
+  }
+
+  /** An entity counts once in each region, with its first cause. Its further damaged events are listed too. */
+  private count(before: Progress, found: readonly Finding[]) {
+    const named = new Set(before.named);
+    const counts = { ...before.differences };
+    const findings = found.filter(({ region, entity, event, cause }) => {
+      const name = this.context.hashing.sha256OfText(`${region} ${entity ? entityKey(entity) : event}`).slice(0, 8);
+      if (named.has(name)) return event !== undefined;
+      if (named.size === findingsMax) return false;
+      named.add(name);
+      counts[cause] += 1;
+      return true;
+    });
+    return { findings, named: [...named], differences: counts };
+  }
+
+  /** Differences count as soon as they are found, and until a complete run no longer finds them. */
+  private async save(run: Progress, isDeep: boolean): Promise<void> {
+    const { log, clock, identity } = this.context;
+    const before = await this.results();
+    const endedMillis = Math.round(clock.wallMillis());
+    const isComplete = !run.position && run.isComplete;
+    const isReplacing = isComplete && (isDeep || !before.needsDeepRun);
+    const counts = { ...run.differences };
+    if (!isReplacing) for (const cause of causes) counts[cause] = Math.max(counts[cause], before.differences[cause]);
+    const findings = run.named.length;
+    const results = {
+      ...before,
+      actor: identity.actor,
+      ...(!run.position && { last: { endedMillis, isDeep, isComplete, entities: run.entities, findings } }),
+      ...(isComplete && { completeMillis: endedMillis }),
+      differences: counts,
+      needsDeepRun: (isDeep && findings > 0) || (!isReplacing && before.needsDeepRun),
+    };
+    await log.saveVerificationRecord('results', JSON.stringify(storedResults.encode(results)));
+    await this.results();
+  }
+
+  /** It is signed, because a caller could otherwise skip to the end, and the run would count as complete. */
+  private tokenOf(request: VerificationRequest, run: Progress): string {
+    const { hashing, tokenAuth } = this.context;
+    const body = hashing.base64Url(hashing.utf8(JSON.stringify(progress.encode(run))));
+    return `${body}.${tokenAuth.sign(signedText(request, body))}`;
+  }
+
+  private readToken(request: VerificationRequest): Progress {
+    if (request.after === undefined) return beginning;
+    const { hashing, tokenAuth, identity } = this.context;
+    const [body = '', mac = ''] = request.after.split('.');
+    const bytes = tokenAuth.verify(identity.region, signedText(request, body), mac) && hashing.fromBase64Url(body);
+    const run = bytes && decodeOrNothing(progress, hashing.fromUtf8(bytes));
+    if (run) return run;
+    throw new OperatingError('invalid_request', '`after` must be the `next` of the same verification in this region');
+  }
+}
+
+function signedText({ type = '', isDeep }: VerificationRequest, body: string): string {
+  return `verification ${isDeep} ${type} ${body}`;
+}
+
+/** @returns `undefined` if there is no text, or another release has written it */
+function decodeOrNothing<T>(codec: Codec<T>, json: string | undefined): T | undefined {
+  try {
+    return json === undefined ? undefined : codec.decode(parseJson(json) as Json);
+  } catch {
+    return undefined;
+  }
+}
