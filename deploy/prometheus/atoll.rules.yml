@@ -116,12 +116,19 @@ groups:
           summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
           runbook: docs/runbooks/atoll-stream-blocked.md
       - alert: AtollDeploymentProblem
-        expr: max by (subject, job) (atoll_deployment_problems) > 0
+        expr: max by (subject, job) (atoll_deployment_problems{subject!="retention"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to repair'
           runbook: docs/runbooks/atoll-deployment-problem.md
+      - alert: AtollLogHeld
+        expr: sum by (cause, job) (atoll_log_held_bytes) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} cannot delete about {{ $value | humanize }}B of events; the cause is: {{ $labels.cause }}'
+          runbook: docs/runbooks/atoll-log-held.md
       - alert: AtollEventsQuarantined
         expr: max by (job) (atoll_quarantined_events) > 0
         for: 1m

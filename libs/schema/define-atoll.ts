@@ -70,7 +70,7 @@ export function checkCustomPolicies({ entities }: Atoll): void {
 function entityType(name: string, declaration: EntityDeclaration): EntityType {
   const path = `entities.${name}`;
   checkName(name, 'entity type', path);
-  const { fields, onDelete, consistency, acks, schemaVersion, partitionBy } = declaration;
+  const { fields, onDelete, consistency, acks, schemaVersion, partitionBy, historyDays } = declaration;
   const named = Object.entries(fields);
   if (named.length === 0 || named.length > fieldsMax) {
     throw new DeclarationError(
@@ -87,6 +87,7 @@ function entityType(name: string, declaration: EntityDeclaration): EntityType {
     consistency,
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
+    ...(historyDays !== undefined && { historyDays }),
     ...(indexes.size > 0 && { indexes }),
     fields: new Map(named.map(([field, declared]) => [field, fieldOf(name, field, declared)])),
   };

@@ -1,6 +1,6 @@
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
-import type { DeleteRule } from '@atoll/core/entity/entity-type.js';
+import { historyDaysMin, type DeleteRule } from '@atoll/core/entity/entity-type.js';
 import { DeclarationError } from './declaration-error.js';
 import type { Fields, OperationOf, ValueOf } from './field.js';
 import type { Indexes, IndexesFor } from './indexes.js';
@@ -47,6 +47,11 @@ export interface EntityOptions<
    * are entities of the type.
    */
   readonly partitionBy?: PartitionRule;
+  /**
+   * Events are deleted after so many days, at least 7. Values do not change by that; histories, reads of the past and feeds reach back
+   * only this far (`docs/reference/retention.md`). Default: they are kept for ever.
+   */
+  readonly historyDays?: number;
   /** Each event carries it, so that consumers know under which schema its values were written. Default: 1. */
   readonly schemaVersion?: number;
 }
@@ -63,6 +68,7 @@ export interface EntityDeclaration<
   readonly acks?: 'local' | '1';
   readonly schemaVersion: number;
   readonly partitionBy?: PartitionRule;
+  readonly historyDays?: number;
 }
 
 /** The value that a read returns. */
@@ -84,6 +90,7 @@ function isSeparator(text: unknown): boolean {
 }
 
 const schemaVersionMax = 1_000_000;
+const historyDaysMax = 36_500;
 
 /**
  * Declares an entity type: its fields, each with a merge policy, and its options.
@@ -96,7 +103,7 @@ export function entity<
   const I extends IndexesFor<F> = Record<never, never>,
 >(options: EntityOptions<F, C, I>): EntityDeclaration<F, NoInfer<C>, NoInfer<I>> {
   const { fields, onDelete = 'update-wins', consistency = 'eventual', schemaVersion = 1 } = options;
-  const { acks, partitionBy, indexes = {} as I } = options;
+  const { acks, partitionBy, historyDays, indexes = {} as I } = options;
   if (onDelete !== 'update-wins' && onDelete !== 'delete-wins') {
     throw new DeclarationError(
       'invalid_options',
@@ -122,6 +129,7 @@ export function entity<
     );
   }
   checkLeases(fields);
+  if (historyDays !== undefined) checkHistoryDays(historyDays);
   if (partitionBy !== undefined && !isSeparator(partitionBy.idBefore)) {
     throw new DeclarationError(
       'invalid_options',
@@ -136,7 +144,16 @@ export function entity<
     schemaVersion,
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
+    ...(historyDays !== undefined && { historyDays }),
   };
+}
+
+function checkHistoryDays(days: number): void {
+  if (Number.isInteger(days) && days >= historyDaysMin && days <= historyDaysMax) return;
+  throw new DeclarationError(
+    'invalid_options',
+    `historyDays must be a whole number from ${historyDaysMin} to ${historyDaysMax}; leave it out to keep all events`,
+  );
 }
 
 function checkLeases(fields: Fields): void {

@@ -8,6 +8,7 @@ import {
   type AtollClient,
   type RepeatableRequest,
 } from '@atoll/client';
+import { parseDot } from '@atoll/core/clocks/dot.js';
 import { apiDeclaration } from './declaration.js';
 import { useTwoRegions } from './two-regions.js';
 
@@ -358,6 +359,26 @@ describe('a client of several regions', () => {
     await expect.poll(() => seen.at(-1), { timeout: 10_000 }).toBe(20);
     await feed.return?.();
     await reading;
+  });
+
+  it('continues with a list when the changes after its position were deleted', async () => {
+    const session = client('eu').session();
+    const [before, later] = [newId(), newId()];
+    const { dot } = await session.cart.change(before, add('tea', 1));
+    const { shard, ...deleted } = parseDot(dot)!;
+    const { lastDeleted } = servers.databaseOf('eu').shard(shard);
+    lastDeleted.set('', { shard, type: 'cart', ...deleted, untilMillis: 1 });
+    let expiries = 0;
+    const feed = session.cart.follow(undefined, { after: 'beginning', onExpired: () => (expiries += 1) });
+    const positions = new Map<string, string>();
+    for await (const { id, position } of feed) {
+      // During the list.
+      if (positions.size === 0) await session.cart.change(later, add('tea', 1));
+      positions.set(id, position);
+      if (id === later && position !== 'beginning') break;
+    }
+    lastDeleted.clear();
+    expect([expiries, positions.has(before)]).toEqual([1, true]);
   });
 
   it.each(['open', 'close'] as const)('stops a feed that has not started yet (%s)', async (state) => {

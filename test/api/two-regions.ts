@@ -117,6 +117,7 @@ export function useTwoRegions<D extends Atoll>(declaration: D) {
           record.progress = { isReady: false, done: 0, total: 1 };
         return () => (database.indexBuildStep = indexBuildStep);
       },
+      databaseOf: (region: Region) => servers.databases.get(region)!,
       healTowards: (to: Region) => servers.links.heal(to === 'us' ? 'eu' : 'us', to),
     },
     doors,

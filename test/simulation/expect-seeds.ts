@@ -64,6 +64,7 @@ const rareSituations = [
   'unfinished move-type, back',
   'unfinished move-type, forward',
   'batches_fenced_total',
+  'events_deleted_total',
   'escrow_revocations_total',
   'events_quarantined_total',
 ];

@@ -33,6 +33,8 @@ export async function followRegions(
         }
       } catch (error) {
         if (!(error instanceof AtollError)) throw error;
+        // Pages read their entities again at the next contact.
+        if (error.code === 'position_expired') after = undefined;
       }
       if (signal.aborted) return;
       onContact({ region, isFollowed: false });

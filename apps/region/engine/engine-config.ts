@@ -3,16 +3,17 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
 import type { RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import { limitsOf } from '../config/process-memory.js';
-import type { Settings } from '../config/settings.js';
+import { SettingsError, type Settings } from '../config/settings.js';
 
 const hourMillis = 3_600_000;
 
-/** The settings in the form that the engine takes. */
+/** The settings in the form that the engine takes. @throws SettingsError */
 export function engineConfigOf(
   settings: Settings,
   types: EntityTypes,
   processId: string,
 ): RegionProcessConfig {
+  checkHistories(settings, types);
   const allRegions = [settings.region, ...settings.peers.keys()];
   return {
     processId,
@@ -26,6 +27,16 @@ export function engineConfigOf(
     limits: limitsOf(settings),
     timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis, verifyMillis: settings.verifyIntervalSeconds * 1_000 },
   };
+}
+
+/** The response to a retried command is read from its event (PROTOCOL §16). @throws SettingsError */
+function checkHistories({ mutationRetentionHours }: Settings, types: EntityTypes): void {
+  for (const { name, historyDays = Infinity } of types.values()) {
+    if (24 * historyDays > mutationRetentionHours) continue;
+    throw new SettingsError(
+      `historyDays of ${name} is ${historyDays}, and must be longer than ATOLL_MUTATION_RETENTION_HOURS, which is ${mutationRetentionHours}`,
+    );
+  }
 }
 
 /** The first members of strong shards. All regions need the same setting. */

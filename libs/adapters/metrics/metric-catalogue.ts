@@ -89,6 +89,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Stored events that were read to compute an entity again or to find its conflicts',
     labels: ['type'],
   },
+  events_deleted_total: { help: 'Events that a base has replaced', labels: ['type'] },
   log_gaps_total: {
     help: 'Reads that missed an event which the region had stored and has not deleted: the database is damaged',
     labels: [],
@@ -170,6 +171,10 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
   quarantined_events: {
     help: 'Events that wait for an operator, in the shards of this process',
     labels: [],
+  },
+  log_held_bytes: {
+    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `policies` or `damage`',
+    labels: ['cause'],
   },
   requests_in_flight: { help: 'Client requests in progress, over HTTP and gRPC', labels: [] },
   request_bytes_in_flight: { help: 'Memory of their bodies', labels: [] },

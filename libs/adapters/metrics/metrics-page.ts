@@ -40,6 +40,7 @@ scrape_configs:
 | regions are equal | \`atoll_verification_differences\`, \`atoll_verification_complete_timestamp_seconds\` | none; a complete verification each week | \`AtollRegionsDiffer\`, \`AtollNotVerified\` |
 | nothing blocked | \`atoll_blocked_streams\`, \`atoll_quarantined_events\`, \`atoll_isolated\`, \`atoll_policy_mismatch_total\`, \`atoll_policy_unverified_total\`, \`atoll_clock_out_of_bounds\`, \`atoll_records_refused_total\` | none | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollPolicyMismatch\`, \`AtollPolicyUnverified\`, \`AtollClockOutOfBounds\`, \`AtollRecordsRefused\` |
 | a correct deployment | \`atoll_deployment_problems\` | none | \`AtollDeploymentProblem\` |
+| old events are deleted | \`atoll_log_held_bytes\` | none | \`AtollLogHeld\` |
 | no bugs | \`atoll_unexpected_errors_total\`: commands, events and messages that met an unexpected error | none | \`AtollUnexpectedErrors\` |
 | one history | \`atoll_forks_total\`: streams with two different events under one sequence number | none, ever | \`AtollFork\` |
 

@@ -5,6 +5,7 @@ import {
   declareType,
   describeType,
   findIncompatibilities,
+  hasFinalField,
   combineDescriptions,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
@@ -56,7 +57,7 @@ export async function findUnreadable(
   for (const before of stored) {
     const type = types.get(before.name);
     for (const { field, detail } of findIncompatibilities(before, type && describeType(type)))
-      if (await isStored(client, before.name, field)) details.push(detail);
+      if (hasFinalField(before, field) || (await isStored(client, before.name, field))) details.push(detail);
   }
   return details;
 }
@@ -115,7 +116,7 @@ async function isStored(client: ClientBase, type: string, field: string | undefi
          and ($2::text is null or exists (
            select 1 from json_array_elements(convert_from(bytes, 'UTF8')::json -> 'changes') as change
            where change ->> 0 = $2))
-     ) as found`,
+     ) or ($2::text is null and exists (select from atoll.base where entity_type = $1)) as found`,
     [type, field ?? null],
   );
   return rows[0]?.found === true;

@@ -32,6 +32,7 @@ import {
   type ReadOptions,
   type StrongRead,
 } from './reads.js';
+import { relist } from './relist.js';
 import type { QueryArguments } from './selection.js';
 import type { SessionContext } from './session-context.js';
 import { regionOfReservation } from './with-reservation.js';
@@ -45,6 +46,11 @@ type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
 interface FollowOptions {
   /** The `position` of a change, a barrier, or `beginning` for all changes since the first. Default: what the session has seen. */
   readonly after?: string | undefined;
+  /**
+   * Awaited when the changes after the position were deleted, before the entities are delivered as they are now. Entities that were
+   * deleted meanwhile are not among them, so a copy of a whole type has to be emptied here.
+   */
+  readonly onExpired?: () => unknown;
 }
 
 /** A change that was applied, by whichever region made it. `value` is the latest one and may contain later changes. */
@@ -208,11 +214,16 @@ export class Entities<E> implements EntityApi<E> {
     return this.write({ ...options, type: this.type, id, delete: true });
   }
 
-  follow(id?: string, { after }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
+  follow(id?: string, { after, onExpired }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
     const { failover, tokens } = this.context;
     const start = after ?? tokens.all;
-    return followChanges(failover, {
-      queryAfter: (position = start) => ({ type: this.type, id, after: position }),
+    const { type } = this;
+    return followChanges<Changed<E>>(failover, {
+      async *recover(expired = start ?? 'beginning') {
+        await onExpired?.();
+        return yield* relist(failover, { type, id }, expired) as AsyncGenerator<Changed<E>, string>;
+      },
+      queryAfter: (position = start) => ({ type, id, after: position }),
       convert: (notice) => ({
         id: notice.id,
         value: notice.value as EntityValue<E> | null,

@@ -15,6 +15,8 @@ interface FollowRules<T> {
   /** The query of each connection. @param position how far the earlier connections have come; absent for the first */
   readonly queryAfter: (position: string | undefined) => FeedQuery;
   readonly convert: (notice: Notice) => T;
+  /** What to deliver when a position has expired. It returns the next position. Absent: nothing. */
+  readonly recover?: (expired: string | undefined) => AsyncGenerator<T, string>;
   /** Called before the first notice of each connection. */
   readonly onOpen?: (region: RegionClient) => void;
   /** Called when a connection has ended, or could not be opened. */
@@ -28,7 +30,7 @@ interface FollowRules<T> {
  */
 export function followChanges<T>(
   failover: Failover,
-  { queryAfter, convert, onOpen, onClose }: FollowRules<T>,
+  { queryAfter, convert, recover, onOpen, onClose }: FollowRules<T>,
 ): AsyncIterableIterator<T> {
   let running: { readonly region: RegionClient; readonly feed: Feed } | undefined;
   const { clock } = failover;
@@ -47,8 +49,11 @@ export function followChanges<T>(
 
   const items = (async function* (): AsyncGenerator<T> {
     let after: string | undefined;
+    let isExpired = false;
     while (!isStopped) {
       try {
+        if (isExpired) after = recover && (yield* recover(after));
+        isExpired = false;
         running = await failover.call(async (region, signal) => {
           if (isStopped) throw stopped;
           return { region, feed: await region.changes(queryAfter(after), { signal }) };
@@ -66,7 +71,8 @@ export function followChanges<T>(
         }
       } catch (error) {
         if (error === stopped) return;
-        if (!(error instanceof AtollError && error.retryable)) throw error;
+        if (error instanceof AtollError && error.code === 'position_expired') isExpired = true;
+        else if (!(error instanceof AtollError && error.retryable)) throw error;
       } finally {
         running?.feed.stop();
         running = undefined;

@@ -34,6 +34,7 @@ const fieldDescription = pair(
     fallback: anyJson(eventDepthMax),
     isLearned: optional(flag),
     revision: optional(count()),
+    isFinal: optional(flag),
     declared: optional(anyJson(policyDepthMax)),
   }),
 );

@@ -27,6 +27,8 @@ export interface Field {
   readonly shape?: Shape;
   /** How often the policy of the field was replaced, since two regions had declared different ones. Absent: never. */
   readonly revision?: number;
+  /** The policy can no longer be replaced, because changes of the field may be deleted (PROTOCOL §16). */
+  readonly isFinal?: true;
   /** The description of the policy that the code of this region declares, if it is not the one that is applied. */
   readonly declared?: Json;
   /** Other regions whose code declares another policy. Until they agree, clients cannot write the field. */
@@ -46,7 +48,12 @@ export interface EntityType {
   readonly partitionBy?: PartitionRule;
   /** By name: the indexes that the code of this process declares. Other regions do not learn them. Absent: none. */
   readonly indexes?: ReadonlyMap<string, IndexDefinition>;
+  /** How long this region keeps the events. Other regions do not learn it. Absent: for ever. */
+  readonly historyDays?: number;
 }
+
+/** No younger event is deleted, so that a region can catch up from a backup of this age. */
+export const historyDaysMin = 7;
 
 /**
  * Names of types and fields. They are used as JSON keys, URL path segments, names of SQL views and TypeScript properties. Objects

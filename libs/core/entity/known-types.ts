@@ -39,6 +39,7 @@ export function withDescription(
     ...(declared?.acks && { acks: declared.acks }),
     ...(partitionBy && { partitionBy }),
     ...(declared?.indexes && { indexes: declared.indexes }),
+    ...(declared?.historyDays !== undefined && { historyDays: declared.historyDays }),
   };
 }
 
@@ -73,6 +74,7 @@ function fieldOf(
     ...(own ? declared : { ...(fallback !== null && { fallback }), declaredIn }),
     policy: revision === undefined ? policy : replacing(policy),
     ...(revision !== undefined && { revision }),
+    ...(described.isFinal === true && { isFinal: true }),
     ...(declared && !own && { declared: withoutSchemas(declared.policy.description) }),
     ...(declared && disputedWith.length > 0 && { disputedWith }),
   };

@@ -172,6 +172,7 @@ function learnedFrom({ kind, region }: Source, { fields, ...type }: TypeDescript
         isLearned: true,
         ...(kind === 'event' ? { writers: { [region]: policy } } : { others: { [region]: declared } }),
         ...(revision !== undefined && { revision }),
+        ...(field.isFinal === true && { isFinal: true }),
       },
     ];
   });

@@ -22,6 +22,7 @@ export function findRevisions(
 ): TypeDescription | undefined {
   const ownFields = new Map(Object.entries(declarations.own?.fields ?? {}));
   const fields = Object.entries(stored.fields).flatMap(([name, field]): [string, FieldDescription][] => {
+    if (field.isFinal === true) return [];
     const own = ownFields.get(name);
     const { policy, fallback, revision = 0 } = field;
     if (own && combinePolicies(own.policy, policy) === undefined)

@@ -26,6 +26,8 @@ export type FieldDescription = {
   readonly isLearned?: boolean;
   /** How often the policy was replaced. The highest revision holds in all regions. Default: 0. */
   readonly revision?: number;
+  /** Whether this revision is the last one. Default: false. */
+  readonly isFinal?: boolean;
   /** The policy that the code of the region declares, if it is another one. */
   readonly declared?: Json;
   /** In the database only: by region, the policy that its code declares, if it is another one. `null`: none any more. */
@@ -37,7 +39,7 @@ export type FieldDescription = {
 export function describeType(type: EntityType): TypeDescription {
   const { name, schemaVersion, onDelete, consistency, fields, partitionBy } = type;
   const described: [string, FieldDescription][] = [];
-  for (const [field, { policy, fallback, declaredIn, revision, declared }] of fields)
+  for (const [field, { policy, fallback, declaredIn, revision, isFinal, declared }] of fields)
     described.push([
       field,
       {
@@ -45,6 +47,7 @@ export function describeType(type: EntityType): TypeDescription {
         fallback: fallback ?? null,
         ...(declaredIn && { isLearned: true }),
         ...(revision !== undefined && { revision }),
+        ...(isFinal && { isFinal }),
         ...(declared !== undefined && { declared }),
       },
     ]);
@@ -79,7 +82,7 @@ export interface Difference {
  * fields with custom policies that are no longer declared. Other missing fields are applied by their stored descriptions.
  *
  * A field that only other regions declare is no obstacle: it is disputed, or its events wait. Neither is a policy that another region
- * declares.
+ * declares, unless the one before is final.
  *
  * @param now absent: the code no longer declares the type
  */
@@ -94,7 +97,7 @@ export function findIncompatibilities(
   const different = findDifferences(stored, now).filter(({ field }) => {
     const before = field === undefined ? undefined : stored.fields[field];
     const is = field === undefined ? undefined : now.fields[field];
-    return !before || !is || !(before.isLearned === true || isDeclaredElsewhere(before, is));
+    return !before || !is || !(before.isLearned === true || isRevisable(before, is));
   });
   return [
     ...different,
@@ -105,8 +108,14 @@ export function findIncompatibilities(
   ];
 }
 
-/** Whether another region declares the field as the code does now, and not as before. */
-function isDeclaredElsewhere({ others = {} }: FieldDescription, now: FieldDescription): boolean {
+/** Whether events of the type, or changes of one field, may have been deleted. */
+export function hasFinalField({ fields }: TypeDescription, only?: string): boolean {
+  return Object.entries(fields).some(([name, { isFinal }]) => isFinal === true && name === (only ?? name));
+}
+
+/** Whether the field can take the policy that the code declares now, because another region declares it too. */
+function isRevisable({ others = {}, isFinal }: FieldDescription, now: FieldDescription): boolean {
+  if (isFinal === true) return false;
   return Object.values(others).some((policy) => combinePolicies(now.policy, policy) !== undefined);
 }
 
@@ -155,10 +164,12 @@ function combineFields(field: FieldDescription, other: FieldDescription): FieldD
   const [later, earlier] = revisionOf(other) > revisionOf(field) ? [other, field] : [field, other];
   const combined = combinePolicies(later.policy, earlier.policy);
   const policy = combined ?? later.policy;
+  const isSameRevision = combined !== undefined && revisionOf(later) === revisionOf(earlier);
   return storedField({
     ...later,
     policy,
     isLearned: later.isLearned === true && (earlier.isLearned === true || !combined),
+    isFinal: later.isFinal === true || (earlier.isFinal === true && isSameRevision),
     others: { ...field.others, ...other.others },
     // Later events of a region under this policy do not undo its earlier ones.
     writers: { ...field.writers, ...differingFrom(policy, other.writers) },
@@ -171,6 +182,7 @@ function storedField({
   fallback,
   isLearned,
   revision,
+  isFinal,
   ...regions
 }: FieldDescription): FieldDescription {
   const others = differingFrom(policy, regions.others);
@@ -180,6 +192,7 @@ function storedField({
     fallback,
     ...(isLearned === true && { isLearned }),
     ...(revision !== undefined && { revision }),
+    ...(isFinal === true && { isFinal }),
     ...(others && { others }),
     ...(writers && { writers }),
   };
@@ -204,7 +217,7 @@ export function declareType(stored: TypeDescription, now: TypeDescription): Type
   const fields = Object.entries(now.fields).map(([name, field]): [string, FieldDescription] => {
     const before = Object.hasOwn(stored.fields, name) ? stored.fields[name] : undefined;
     if (!before || combinePolicies(field.policy, before.policy) !== undefined) return [name, field];
-    if (isDeclaredElsewhere(before, field)) return [name, { ...field, revision: revisionOf(before) + 1 }];
+    if (isRevisable(before, field)) return [name, { ...field, revision: revisionOf(before) + 1 }];
     // The region has applied a learned policy, unless that is a custom one.
     const isApplied = before.isLearned === true && policyFromDescription(before.policy) !== undefined;
     return [name, isApplied ? before : field];

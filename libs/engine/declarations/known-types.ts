@@ -46,6 +46,8 @@ export class KnownTypes {
   private readonly declaredBy = new Map<string, Map<string, ReadonlySet<string>>>();
   /** By type and region: the fields that its code declares, with any policy. Set after its description is stored. */
   private readonly fieldsOfOthers = new Map<string, Map<string, ReadonlySet<string>>>();
+  /** By type and region: the revision of each field that is final there. */
+  private readonly finalIn = new Map<string, Map<string, ReadonlyMap<string, number>>>();
   private readonly hashes = new WeakMap<EntityType, string>();
   private readonly knowledge: TypeKnowledge;
   private readonly usage: FieldUsage;
@@ -99,6 +101,7 @@ export class KnownTypes {
         () => new Map<string, ReadonlySet<string>>(),
       );
       ofType.set(region, fieldsInCode(description));
+      getOrPut(this.finalIn, description.name, () => new Map()).set(region, finalRevisions(description));
     }
     await this.revise(accepted.map(({ name }) => name));
   }
@@ -112,6 +115,26 @@ export class KnownTypes {
     const added = learnFromEvent(this.knowledge, { region, isConfigured }, description);
     if (added.length > 0) await this.storeAndUse(added);
     await this.revise([description.name]);
+  }
+
+  /** States that the policies of these fields are never replaced, except those that are disputed (PROTOCOL §16). @throws LogUnavailable */
+  async makeFinal(type: string, names: readonly string[]): Promise<void> {
+    const stored = this.stored.get(type);
+    const applied = this.parts.types.ofUsers.get(type)?.fields;
+    const fields = Object.entries(stored?.fields ?? {}).flatMap(([name, field]) => {
+      const isDisputed = applied?.get(name)?.disputedWith !== undefined || field.writers !== undefined;
+      if (!names.includes(name) || field.isFinal === true || isDisputed) return [];
+      return [[name, { ...field, others: {}, isFinal: true }] as const];
+    });
+    if (stored && fields.length > 0) await this.storeAndUse([{ ...stored, fields: Object.fromEntries(fields) }]);
+  }
+
+  /** Whether each of the regions has stored that the policy, which the type has for the field, is final. */
+  isFinalIn(regions: readonly string[], type: EntityType, name: string): boolean {
+    const { isFinal, revision = 0 } = type.fields.get(name) ?? {};
+    const isConfirmed = (region: string): boolean =>
+      region === this.parts.region ? isFinal === true : this.finalIn.get(type.name)?.get(region)?.get(name) === revision;
+    return regions.every(isConfirmed);
   }
 
   /** SHA-256 of a type's description, base64url. Regions with equal hashes know the same of the type. */
@@ -200,6 +223,11 @@ export class KnownTypes {
   private regionsThatDeclare(type: string, field: string): readonly string[] {
     return [...this.declaredBy].flatMap(([region, types]) => (types.get(type)?.has(field) ? [region] : []));
   }
+}
+
+function finalRevisions({ fields }: TypeDescription): ReadonlyMap<string, number> {
+  const final = Object.entries(fields).filter(([, { isFinal }]) => isFinal === true);
+  return new Map(final.map(([name, { revision = 0 }]) => [name, revision]));
 }
 
 /** The fields that the code of the describing region declares, with any policy. */

@@ -216,6 +216,12 @@ export const timingDefault = {
   verifyMillis: 0,
   /** Interval at which expired mutation records are deleted. */
   mutationLogCleanMillis: 60_000,
+  /** A day of `historyDays`. Only tests shorten it, and at least 5 marks must fit into the history (PROTOCOL §16). */
+  historyDayMillis: 24 * 3_600_000,
+  /** Least time between two marks of a shard. */
+  markMillis: 3_600_000,
+  /** Interval at which marks are made and old events are deleted, if it is time for that. */
+  retentionCheckMillis: 60_000,
   /**
    * Election timeout: a region campaigns when it has not received anything from the leader for one to two
    * times this long.

@@ -25,6 +25,7 @@ import { RequestRouter, type RequestTable } from '../protocol/request-router.js'
 import { buildQueries } from '../queries/build-queries.js';
 import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
+import { buildRetention } from '../retention/build-retention.js';
 import { LinkDelays } from '../runtime/link-delays.js';
 import { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -119,6 +120,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     lostCommits,
     requests,
   });
+  const retention = buildRetention(context, { owned, declarations, replication });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const queries = buildQueries(context, { antiEntropy, reads });
   const verification = buildVerification(context, { owned, memory, history, replication, lifecycle: lifecycle.region, requests });
@@ -245,6 +247,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     publisher,
     memory.cacheTrimming,
     history.runnable,
+    retention.runnable,
     queries.builder,
     // Elections, joins and transfers of escrow wait for the events that it fetches.
     antiEntropy.runnable,

@@ -5,6 +5,7 @@ import {
   decodeVector,
   emptyVector,
   includes,
+  seqOf,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
@@ -21,9 +22,10 @@ import { balanceOf, regionsWithEscrow, type Escrow } from '@atoll/core/crdt/escr
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
+import { lastDeletedVector } from '@atoll/engine/ports/retention-log.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { findSeq, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { typesOfRelease, type Release } from '../world/entity-types.js';
 
 /** A violated invariant. The message begins with its number. */
@@ -57,10 +59,13 @@ export class CommitChecks {
       last.set(actor, seq);
     }
     for (const cursor of part.cursors) {
-      const events = database.shard(part.shard).events.get(cursor.actor) ?? [];
+      const { events, lastDeleted } = database.shard(part.shard);
+      const deleted = seqOf(lastDeletedVector([...lastDeleted.values()]), cursor.actor);
+      const stream = events.get(cursor.actor) ?? [];
+      const count = deleted + stream.length - findSeq(stream, deleted + 1).at;
       check(
-        events.length === cursor.stored,
-        `INV-3: ${region} stores ${events.length} of ${cursor.actor}, its cursor says ${cursor.stored}`,
+        count === cursor.stored,
+        `INV-3: ${region} stores ${count} of ${cursor.actor}, its cursor says ${cursor.stored}`,
       );
       check(cursor.applied <= cursor.stored, `INV-3: applied cursor above the stored one in ${region}`);
     }

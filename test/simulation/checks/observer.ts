@@ -15,6 +15,7 @@ import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle } from './causal-oracle.js';
 import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
+import { DeletedEvents } from './deleted-events.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
 import { StrongChecks } from './strong-checks.js';
@@ -31,6 +32,7 @@ export class Observer {
   readonly lost = new Set<string>();
   /** Events that a replaced database had not discarded. The runbook of forks lists those that the others have. */
   readonly replaced = new Set<string>();
+  readonly deleted = new DeletedEvents();
   lostDatabases = 0;
   /** A decided strong event is among the lost ones: a majority of the members has lost its database. */
   hasLostDecisions = false;
@@ -219,6 +221,7 @@ export class Observer {
 
   /** The version of an entity includes a discarded event only together with a later one of its actor. */
   private isDiscarded(shard: number, dot: Dot): boolean {
+    if (this.deleted.wasDiscarded(shard, dot)) return true;
     return this.world.databases.some((one) => one.shard(shard).discarded.has(dotKey(dot)));
   }
 

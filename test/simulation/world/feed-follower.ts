@@ -18,6 +18,13 @@ export class FeedFollower {
     await this.world.step(() => this.position !== undefined, 10_000);
   }
 
+  /** After an expired position, a consumer lists the entities again, and needs no notices of earlier changes. */
+  private ended(error: unknown): void {
+    if (toRefusal(error).code !== 'position_expired') return;
+    this.world.tally('position expired');
+    this.position = undefined;
+  }
+
   private async run(): Promise<void> {
     const { world, random } = this;
     for (;;) {
@@ -33,7 +40,7 @@ export class FeedFollower {
             })
           : undefined;
       feed?.started.then((position) => (this.position ??= position), toRefusal).catch(world.fail);
-      feed?.ended.catch(toRefusal).catch(world.fail);
+      feed?.ended.catch((error: unknown) => this.ended(error)).catch(world.fail);
       await world.pause(random.between(100, 1_500));
       isCurrent = false;
       feed?.stop();

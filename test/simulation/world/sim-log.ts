@@ -11,6 +11,7 @@ import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { ManualClock } from '@atoll/simulation/manual-clock.js';
+import type { DeletedEvents } from '../checks/deleted-events.js';
 import type { ProcessLife } from './process-life.js';
 
 /** Probability of each fault per commit. */
@@ -44,6 +45,7 @@ export interface SimDatabase {
   readonly newActor: () => string;
   /** Called after every commit, to check invariants. */
   readonly committed: (memory: MemoryDatabase, parts: readonly ShardCommit[]) => void;
+  readonly deleted: DeletedEvents;
   /** Called when a process decides that the database lacks nothing. */
   readonly confirmed: () => void;
 }
@@ -150,8 +152,8 @@ export class SimLog implements EventLog {
   readonly mutationHorizonMillis: EventLog['mutationHorizonMillis'] = () =>
     this.call(() => this.inner.mutationHorizonMillis());
   readonly bases: EventLog['bases'] = (...args) => this.afterDeletions(() => this.inner.bases(...args));
-  readonly deleteEvents: EventLog['deleteEvents'] = (...args) => this.call(() => this.inner.deleteEvents(...args));
-  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) => this.call(() => this.inner.deleteDiscarded(...args));
+  readonly deleteEvents: EventLog['deleteEvents'] = (...args) => this.deleting(args[0].shard, () => this.inner.deleteEvents(...args));
+  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) => this.deleting(args[0].shard, () => this.inner.deleteDiscarded(...args));
   readonly lastDeleted: EventLog['lastDeleted'] = (...args) => this.afterDeletions(() => this.inner.lastDeleted(...args));
   readonly marks: EventLog['marks'] = (...args) => this.call(() => this.inner.marks(...args));
   readonly addMark: EventLog['addMark'] = (...args) => this.call(() => this.inner.addMark(...args));
@@ -160,6 +162,10 @@ export class SimLog implements EventLog {
   readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) => this.call(() => this.inner.saveRetentionProgress(...args));
   readonly checkWritable: EventLog['checkWritable'] = () => this.call(() => this.inner.checkWritable());
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
+
+  private deleting(shard: number, deletion: () => Promise<number>): Promise<number> {
+    return this.call(() => this.database.deleted.during(this.connected.memory, shard, deletion));
+  }
 
   /** Draws no latency in a database that has all its events, so that the other random numbers of such a run stay as they are. */
   private afterDeletions<T>(read: () => Promise<T>): Promise<T> {

@@ -1,3 +1,4 @@
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
@@ -33,7 +34,17 @@ const simTiming: Timing = {
   electionMillis: 400,
   consensusRequestMillisMax: 300,
   leaderReturnMillis: 1_000,
+  // No run is so long.
+  retentionCheckMillis: 3_600_000,
 };
+
+/** The shortest history has 5 marks, which follow each other as soon as they are stable. */
+const retentionTiming: Timing = { ...simTiming, retentionCheckMillis: 50, markMillis: 70, historyDayMillis: 50 };
+
+function withHistoryDays(types: EntityTypes): EntityTypes {
+  // Types with different histories leave gaps in a stream.
+  return new Map([...types].map(([name, type], index) => [name, { ...type, historyDays: index % 3 === 2 ? 14 : 7 }]));
+}
 
 /** Longest time until a crashed process is restarted. */
 const restartMillisMax = 1_500;
@@ -250,7 +261,8 @@ export class SimWorld {
     // The operator takes a release back if the process refuses to start with it.
     site.release =
       [site.release, ...releases].find((one) => database.memory.canRead(typesOfRelease[one])) ?? site.release;
-    const types = typesOfRelease[site.release];
+    const declared = typesOfRelease[site.release];
+    const types = this.shape.deletesEvents ? withHistoryDays(declared) : declared;
     database.memory.declareTypes(types);
     this.processCount += 1;
     const id = `${slot}.${this.processCount}`;
@@ -269,7 +281,7 @@ export class SimWorld {
       network: this.network,
       liar: () => (this.liar?.region === region ? this.liar : undefined),
       telemetry: this.telemetryOf(id),
-      timing: simTiming,
+      timing: this.shape.deletesEvents ? retentionTiming : simTiming,
       mutationId: (of) => this.mutationId(of),
       onAck: (ack) => this.observer.ackSent(region, ack),
       fraction: () => this.random.fraction(),
@@ -334,6 +346,7 @@ export class SimWorld {
         tally: this.tally,
         newActor: () => `${region}~${(site.actors += 1)}`,
         committed: (memory, parts) => this.observer.committed(memory, parts),
+      deleted: this.observer.deleted,
         confirmed: () => this.observer.databaseConfirmed(region),
       },
     };

@@ -223,9 +223,11 @@ async function probe(world: SimWorld, region: string): Promise<void> {
 /** Safety: all regions equal a fresh replay of the log, which has what clients were promised. */
 async function checkEnd(run: Run): Promise<void> {
   const { world, swarm, history } = run;
-  const { observer, databases } = world;
+  const { observer } = world;
   // States are computed again in the background after a revision.
-  await eventually(world, () => whyOutdated(databases));
+  await eventually(world, () => whyOutdated(world.databases));
+  const databases = world.databases.map((database) => observer.deleted.restoredTo(database));
+  check(!world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0, '§16: a region has met a gap in its log');
   checkConverged(databases);
   const hasTwin = (region: string): boolean =>
     databases[0]!.shards.some(({ cursors }) => cursors.has(twinOf(region)));
@@ -240,6 +242,7 @@ async function checkEnd(run: Run): Promise<void> {
   if (!swarm.has('moves')) checks.checkLinearizable();
   if (swarm.has('feeds')) {
     checks.checkAnnounced();
+    if (world.situations.has('position expired')) return;
     await eventually(world, () => {
       const missing = checks.unannounced();
       return missing && `the feed has not announced ${missing}`;
@@ -271,13 +274,19 @@ async function checkPast({ world, swarm, random }: Run): Promise<void> {
     canonicalText(value ?? null).replaceAll(/"escrowHere":\d+,/g, '');
   for (const entity of swarm.entities) {
     const region = random.pick(world.regions);
-    const reader = { database: world.database(region).memory, release: world.releaseOf(region) };
+    const { memory } = world.database(region);
+    const reader = { database: world.observer.deleted.restoredTo(memory), release: world.releaseOf(region) };
     const past = replayPast(reader, entity, (times) => random.pick(times));
     if (!past) continue;
     const { atMillis } = past;
     const read = await request(world, region, (service) =>
       service.readPast(entity, { atMillis }, { maxWaitMillis: 1_000 }),
     );
+    if (read instanceof OperatingError && read.code === 'history_deleted') {
+      const { untilMillis } = JSON.parse(memory.bases.get(entityKey(entity))!.state) as { untilMillis: number };
+      check(atMillis < untilMillis, `§16: ${entityKey(entity)} has no past at ${atMillis} in ${region}`);
+      continue;
+    }
     const shown = read === undefined || read instanceof OperatingError ? String(read) : textOf(read.value);
     check(
       shown === textOf(past.value),

@@ -32,6 +32,8 @@ const featureShares = {
   liar: 0.25,
   // Another system with the same name and keys writes into the topics.
   twin: 0.3,
+  // Events are deleted after a few marks.
+  retention: 0.4,
 } as const;
 
 /** Few of these share a run: with two regions down, most steps of an operator are refused. */
@@ -49,6 +51,8 @@ export interface Shape {
   readonly driftPart?: number;
   /** The databases are empty, and the regions first have to join each other. */
   readonly isFirstStart?: boolean;
+  /** All types have `historyDays`. */
+  readonly deletesEvents?: boolean;
 }
 
 /**
@@ -80,7 +84,9 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const isRestored = disasters.includes('restores') || disasters.includes('forks');
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
-    .filter((feature) => feature !== 'twin' || !isRestored);
+    .filter((feature) => feature !== 'twin' || !isRestored)
+    // After a disaster, the operator may start a region with an empty database, which fetching cannot fill.
+    .filter((feature) => feature !== 'retention' || disasters.length === 0);
   const has = (feature: Feature): boolean => drawn.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
   const types = [
@@ -105,10 +111,11 @@ export function drawSwarm(random: SeededRandom): Swarm {
     // Far more than real clocks. It makes the check of staleness less exact.
     driftPart: has('leases') && random.chance(0.5) ? 0.25 : 0,
     isFirstStart: random.chance(0.2) || has('twin'),
+    deletesEvents: has('retention'),
     features: drawn,
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],
     repeatChance: random.pick([0.05, 0.2, 0.5]),
-    spanMillis: disasters.length > 0 ? 12_000 : random.between(4_000, 8_000),
+    spanMillis: disasters.length > 0 || has('retention') ? 12_000 : random.between(4_000, 8_000),
   };
 }

@@ -1,0 +1,40 @@
+import type { Failover } from '../failover.js';
+
+/** An entity as a list shows it, in place of its changes. */
+export interface ListedChange {
+  readonly id: string;
+  readonly value: unknown;
+  readonly version: string;
+  readonly changedFields: readonly string[];
+  readonly position: string;
+}
+
+/**
+ * What a feed delivers in place of deleted changes: the present value of one entity, or of all that exist.
+ *
+ * @param expired the position of all changes but the last one, so that a reader that ends in between gets the whole list again
+ * @returns the position from which the feed continues
+ */
+export async function* relist(
+  failover: Failover,
+  { type, id }: { readonly type: string; readonly id: string | undefined },
+  expired: string,
+): AsyncGenerator<ListedChange, string> {
+  const session = await failover.call((region, signal) => region.barrier({ signal }));
+  let last: ListedChange | undefined;
+  let after: string | undefined;
+  do {
+    const page = await failover.call(async (region, signal) =>
+      id === undefined
+        ? region.list(type, { after }, { session, signal })
+        : { entities: [await region.read({ type, id }, { session, signal })], next: null },
+    );
+    for (const { id, value, version } of page.entities) {
+      if (last) yield last;
+      last = { id, value, version, changedFields: Object.keys(value ?? {}), position: expired };
+    }
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+  if (last) yield { ...last, position: session };
+  return session;
+}

@@ -1,0 +1,189 @@
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { covers, includes, intersection, withDot } from '@atoll/core/clocks/version-vector.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { advanceCheckpoint } from '@atoll/core/entity/checkpoint.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { countsForStability } from '@atoll/core/lifecycle/removals.js';
+import { decodeBase, emptyBase, encodeBase, findGap, keptEvents, type Base } from '@atoll/core/retention/base.js';
+import type { KnownTypes } from '../declarations/known-types.js';
+import { checkReadable, checkReadableBase } from '../executor/readable-history.js';
+import { firstPageEvents } from '../history/entity-events.js';
+import { sleep } from '../ports/clock.js';
+import type { BaseChange } from '../ports/retention-log.js';
+import { EventsMissing } from '../runtime/log-gap.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { decodeStored, decodeStoredState } from '../shard/decode-stored-state.js';
+import type { ShardState } from '../shard/shard-state.js';
+import { ownerOf, type BaseTarget } from './marks.js';
+
+/** Why the base of an entity cannot move. */
+export interface Obstacle {
+  readonly cause: 'policies' | 'damage';
+  /** A sentence without a full stop. */
+  readonly detail: string;
+}
+
+interface StoredEntity {
+  readonly entity: EntityRef;
+  readonly present: EntityState;
+  readonly base: Base;
+}
+
+/** Entities whose states are read together, and whose bases are written together. A larger state is read and written alone. */
+const entitiesAtOnce = 64;
+const sharedBytesMax = 32 * 1024;
+
+/** Moves the bases of entities forward, and deletes their events (PROTOCOL §16). */
+export class EntityBases {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly knownTypes: Pick<KnownTypes, 'makeFinal' | 'isFinalIn'>,
+  ) {}
+
+  /**
+   * A base stays behind the target if a copy of one of its commands, or a revocation of escrow, is later. It then moves with that event.
+   * Concurrent calls are safe: of two that start from the same base, one has no effect.
+   *
+   * @param ids of different entities in the shard
+   * @returns the first obstacle. The other entities have moved
+   * @throws LogUnavailable
+   */
+  async advance(
+    state: ShardState,
+    type: EntityType,
+    ids: readonly string[],
+    target: BaseTarget,
+  ): Promise<Obstacle | undefined> {
+    let obstacle: Obstacle | undefined;
+    for (let from = 0; from < ids.length; from += entitiesAtOnce) {
+      const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
+      const found = await this.advanceTogether(state, type, entities, { target, bytesMax: sharedBytesMax });
+      obstacle ??= found;
+    }
+    return obstacle;
+  }
+
+  private async advanceTogether(
+    state: ShardState,
+    type: EntityType,
+    entities: readonly EntityRef[],
+    { target, bytesMax }: { readonly target: BaseTarget; readonly bytesMax: number },
+  ): Promise<Obstacle | undefined> {
+    const { log, telemetry } = this.context;
+    const states = await log.states(entities, bytesMax);
+    const bases = await log.bases(entities, bytesMax);
+    const changes: BaseChange[] = [];
+    let obstacle: Obstacle | undefined;
+    for (const [index, entity] of entities.entries()) {
+      const [present, base] = [states[index], bases[index]];
+      // All its events were discarded.
+      if (present === undefined) continue;
+      const result =
+        present === null || base === null
+          ? await this.advanceTogether(state, type, [entity], { target, bytesMax: Infinity })
+          : await orDamage(() => this.nextBase(state, type, decode(type, entity, { present, base }), target));
+      if (result && 'cause' in result) obstacle ??= result;
+      else if (result) changes.push(result);
+    }
+    if (changes.length > 0)
+      telemetry.count('events_deleted_total', { type: type.name }, await log.deleteEvents(ownerOf(state), changes));
+    return obstacle;
+  }
+
+  /** @returns `undefined` if the entity has no base, and gets none @throws OperatingError if it cannot be read; LogUnavailable */
+  private async nextBase(
+    state: ShardState,
+    type: EntityType,
+    stored: StoredEntity,
+    { upTo, next }: BaseTarget,
+  ): Promise<BaseChange | Obstacle | undefined> {
+    const { entity, present, base: before } = stored;
+    checkReadableBase(entity, before);
+    if (present.isOutdated) return { cause: 'policies', detail: `${entityKey(entity)} has a field with another policy` };
+    const current = { ...present, seen: intersection(present.seen, next) };
+    const steps = advanceCheckpoint(type, before, { upTo, current, pending: [] }, firstPageEvents);
+    let { known, untilMillis } = before;
+    let step = steps.next();
+    while (!step.done) {
+      const page = await this.readPage(state.shard, stored, step.value);
+      const events = page.filter(({ dot, context }) => includes(next, dot) && covers(next, context));
+      checkReadable(type, entity, events);
+      const obstacle = await this.requireFinal(state, type, events);
+      if (obstacle) return obstacle;
+      for (const { dot, time } of events) {
+        known = withDot(known, dot);
+        untilMillis = Math.max(untilMillis, time.wallMillis);
+      }
+      step = steps.next(events);
+      if (!step.done) await sleep(this.context.clock, 0);
+    }
+    // An unchanged base is stored again, because an interrupted deletion may have left some of its events.
+    const base = step.value.state === before.state ? before : { state: step.value.state, known, untilMillis };
+    if (base.state.events === 0) return undefined;
+    return {
+      entity,
+      base: canonicalText(encodeBase(type, base)),
+      events: base.state.events,
+      eventsBefore: before.state.events,
+      upTo: base.state.seen,
+      kept: keptEvents(type, base),
+      untilMillis: base.untilMillis,
+    };
+  }
+
+  /** Damage must not become part of a base: other regions delete their copies of the event. @throws EventsMissing, LogUnavailable */
+  private async readPage(
+    shard: number,
+    { entity, present }: StoredEntity,
+    request: Parameters<typeof findGap>[1],
+  ): Promise<readonly Event[]> {
+    const { log, hashing } = this.context;
+    const stored = await log.entityEvents(entity, shard, request.above, request.limit);
+    const events = stored.map(({ event }) => event);
+    const damaged = stored.find(({ bytes, hash }) => hashing.sha256Hex(bytes) !== hash)?.event.dot;
+    const lacking = damaged ?? findGap(events, request, present.seen);
+    if (lacking) throw new EventsMissing(`an intact event ${formatDot(lacking, shard)} of ${entityKey(entity)}`);
+    return events;
+  }
+
+  /** A revision needs all changes of its field, so no region may make one after the first is deleted. @throws LogUnavailable */
+  private async requireFinal(
+    { actors }: ShardState,
+    type: EntityType,
+    events: readonly Event[],
+  ): Promise<Obstacle | undefined> {
+    const { identity, peers } = this.context;
+    const regions = [identity.region, ...peers.regions.filter((region) => countsForStability(actors, region))];
+    const fields = new Set(events.flatMap(({ changes }) => changes.map(({ field }) => field)));
+    const open = [...fields].filter((field) => !this.knownTypes.isFinalIn(regions, type, field));
+    if (open.length === 0) return undefined;
+    await this.knownTypes.makeFinal(type.name, open);
+    return { cause: 'policies', detail: `not all regions have confirmed the policy of ${type.name}.${open[0]}` };
+  }
+}
+
+/** @throws OperatingError internal */
+function decode(
+  type: EntityType,
+  entity: EntityRef,
+  { present, base }: { readonly present: string; readonly base: string | undefined },
+): StoredEntity {
+  return {
+    entity,
+    present: decodeStoredState(type, entity, present),
+    base: base === undefined ? emptyBase : decodeStored(entity, base, (json) => decodeBase(type, json)),
+  };
+}
+
+async function orDamage<T>(work: () => Promise<T>): Promise<T | Obstacle> {
+  try {
+    return await work();
+  } catch (error) {
+    if (!(error instanceof OperatingError)) throw error;
+    const cause = error.code === 'entity_quarantined' ? 'policies' : 'damage';
+    return { cause, detail: error.message.replace(/\.$/, '') };
+  }
+}

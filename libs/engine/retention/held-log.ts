@@ -1,0 +1,36 @@
+import type { DeploymentProblem } from '../ports/deployment-problems.js';
+import type { Telemetry } from '../ports/telemetry.js';
+
+const remedies = {
+  region: 'Bring the region back, or give it up with atoll region remove',
+  quarantine: 'Resolve the quarantined events',
+  policies: 'Deploy one declaration in all regions',
+  damage: 'Repair or replace the database of this region',
+};
+
+/** Why old events of a shard are not deleted. */
+export interface Hold {
+  readonly cause: keyof typeof remedies;
+  /** A sentence without a full stop. */
+  readonly detail: string;
+  /** Stored events that retention cannot pass. */
+  readonly events: number;
+}
+
+/** What an event of average size takes in Postgres, with its indexes. Only for an estimate. */
+const eventBytes = 660;
+
+/** Shows all holds of a process in the metrics and in the status, in place of the earlier ones. */
+export function reportHolds(telemetry: Telemetry, holds: readonly Hold[]): void {
+  const problems: DeploymentProblem[] = [];
+  for (const [cause, remedy] of Object.entries(remedies)) {
+    const ofCause = holds.filter((hold) => hold.cause === cause);
+    const bytes = eventBytes * ofCause.reduce((sum, { events }) => sum + events, 0);
+    telemetry.gauge('log_held_bytes', bytes, { cause });
+    const [first] = ofCause;
+    if (!first) continue;
+    const problem = `The log is held, with about ${Math.ceil(bytes / 1e6)} MB: ${first.detail}`;
+    problems.push({ subject: 'retention', severity: 'warning', problem, remedy });
+  }
+  telemetry.report('retention', problems);
+}

@@ -1,0 +1,168 @@
+import { describe, expect, it } from 'vitest';
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { addWinsSet, counter, defineAtoll, entity as entityOf, multiValue, removeWinsSet } from '@atoll/schema';
+import { removeEvents } from '@atoll/simulation/memory-retention.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import type { Command, FieldOperation } from '../ports/service.js';
+
+const fields = { count: counter(), name: multiValue() };
+const release = (more = {}) =>
+  defineAtoll({
+    entities: { note: entityOf({ fields: { ...fields, ...more }, historyDays: 7 }), page: entityOf({ fields }) },
+  }).entityTypes;
+const regions = ['us', 'eu'];
+const note = { type: 'note', id: 'a' };
+const wait = { maxWaitMillis: 5_000 };
+const increment = { field: 'count', op: 'increment', by: 1 };
+/** Longer than 7 marks and the confirmation of a policy. */
+const historyMillis = 8_000;
+
+function start(options: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
+  const short = { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 };
+  const timing = new Map(regions.map((region) => [region, short]));
+  return MemoryWorld.started({ regions, types: release(), shards: 1, timing, ...options });
+}
+
+function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
+  const command = { entity: note, kind: 'update', operations: [operation], caller: 'shop', ...more } as const;
+  return world.run(world.region(region).submit(command, wait));
+}
+
+const valueIn = async (world: MemoryWorld, region: string) => (await world.run(world.region(region).read(note, wait))).value;
+
+const storedIn = (world: MemoryWorld, region: string, key = 'note/a'): number =>
+  world.databases.get(region)!.shard(0).histories.get(key)?.length ?? 0;
+
+const problemsOf = async (world: MemoryWorld, region: string): Promise<string> =>
+  (await world.run(world.region(region).status())).problems.map(({ problem }) => problem).join();
+
+/** Both regions write while they are cut off from each other. */
+async function apart(world: MemoryWorld, inRegion: (region: string) => Promise<unknown>): Promise<void> {
+  world.links.isolate('us', ['eu']);
+  for (const region of regions) await inRegion(region);
+  world.links.healAll();
+  await world.converged();
+}
+
+describe('retention', () => {
+  it('deletes old events of types with a history, and a retried command counts once', async () => {
+    const world = await start();
+    for (const region of [...regions, ...regions]) await write(world, region, increment);
+    await write(world, 'us', increment, { entity: { type: 'page', id: 'a' } });
+    await world.clock.advance(2_000);
+    expect(storedIn(world, 'us')).toBe(4);
+    await world.clock.advance(historyMillis);
+    expect([storedIn(world, 'us'), storedIn(world, 'eu'), storedIn(world, 'us', 'page/a')]).toEqual([0, 0, 1]);
+    await world.restart('us');
+    await world.clock.advance(4_000);
+    const mutationId = world.newMutationId('us');
+    await apart(world, (region) => write(world, region, increment, { mutationId }));
+    for (const region of regions) expect(await valueIn(world, region)).toMatchObject({ count: 5 });
+  });
+
+  it('deletes nothing that a region lacks, says why, and begins to count when it returns', async () => {
+    const world = await start();
+    await world.clock.advance(1_000);
+    world.links.isolate('us', ['eu']);
+    await write(world, 'us', increment);
+    await world.clock.advance(historyMillis);
+    expect(storedIn(world, 'us')).toBe(1);
+    expect(await problemsOf(world, 'us')).toMatch(/The log is held.*region eu is away/);
+    world.links.healAll();
+    await world.converged();
+    await world.clock.advance(1_500);
+    expect([storedIn(world, 'us'), await problemsOf(world, 'us')]).toEqual([1, '']);
+    await world.clock.advance(historyMillis);
+    expect(storedIn(world, 'us')).toBe(0);
+  });
+
+  it('keeps the event of a value that a client can overwrite unread, until the conflict is resolved', async () => {
+    const world = await start();
+    const name = (value: string) => ({ field: 'name', op: 'set', value });
+    await write(world, 'us', name('Ann'));
+    await write(world, 'us', increment);
+    await world.clock.advance(historyMillis);
+    expect(storedIn(world, 'eu')).toBe(1);
+    const { seen } = await write(world, 'eu', name('Bo'), { observed: emptyVector });
+    await world.converged();
+    expect(world.databases.get('us')!.conflicts.size).toBe(1);
+    await write(world, 'eu', name('Cy'), { observed: seen });
+    await world.clock.advance(historyMillis);
+    expect([storedIn(world, 'us'), world.databases.get('us')!.conflicts.size]).toEqual([1, 0]);
+  });
+
+  it.each(['missing', 'changed'])('stops at an event that is %s', async (damage) => {
+    const world = await start();
+    for (let count = 0; count < 3; count += 1) await write(world, 'us', increment);
+    await world.converged();
+    const table = world.databases.get('eu')!.shard(0);
+    if (damage === 'missing') removeEvents(table, note, ({ seq }) => seq === 2);
+    else Object.assign(table.histories.get('note/a')![1]!, { hash: '0'.repeat(64) });
+    await world.clock.advance(historyMillis);
+    expect(world.databases.get('eu')!.bases.size).toBe(0);
+    expect(await problemsOf(world, 'eu')).toMatch(/The log is held.*:2 of note\/a/);
+  });
+});
+
+describe('the policy of a field', () => {
+  const [adds, removes] = [release({ tags: addWinsSet() }), release({ tags: removeWinsSet() })];
+  const tag = { field: 'tags', op: 'add', element: 'tea' };
+
+  async function startReleases() {
+    const releases = new Map(regions.map((region) => [region, release()]));
+    const world = await start({ releases });
+    const deploy = async (region: string, types: typeof adds): Promise<void> => {
+      releases.set(region, types);
+      await world.restart(region);
+      await world.clock.advance(4_000);
+    };
+    return { world, deploy };
+  }
+
+  it('cannot be replaced after a change of it was deleted', async () => {
+    const { world, deploy } = await startReleases();
+    await deploy('us', adds);
+    await write(world, 'us', tag);
+    await world.clock.advance(historyMillis);
+    expect(storedIn(world, 'us')).toBe(0);
+    await deploy('eu', removes);
+    expect(world.databases.get('us')!.canRead(removes)).toBe(false);
+  });
+
+  it('holds its events during a dispute, and a revision keeps what other fields have deleted', async () => {
+    const { world, deploy } = await startReleases();
+    await write(world, 'us', increment);
+    await apart(world, (region) => write(world, region, { field: 'name', op: 'set', value: region }));
+    await world.clock.advance(historyMillis);
+    await deploy('us', adds);
+    await write(world, 'us', tag);
+    await world.converged();
+    await deploy('eu', removes);
+    await world.clock.advance(historyMillis);
+    expect(await problemsOf(world, 'us')).toMatch(/policy of note\.tags/);
+    await deploy('us', removes);
+    await world.clock.advance(4_000);
+    for (const region of regions) {
+      expect(await valueIn(world, region)).toMatchObject({ count: 1, tags: ['tea'] });
+      expect(world.databases.get(region)!.conflicts.size).toBe(1);
+    }
+  });
+});
+
+describe('a region that has deleted its own events', () => {
+  it('does not take them for lost commits, and publishes the later ones', async () => {
+    const timing = new Map([['us', { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 }]]);
+    const world = await start({ timing });
+    await write(world, 'us', increment);
+    await world.clock.advance(historyMillis);
+    expect([storedIn(world, 'us'), storedIn(world, 'eu')]).toEqual([0, 1]);
+    await world.run(world.region('us').stop());
+    world.databases.get('us')!.shard(0).publishedOffsets.clear();
+    await world.restart('us');
+    await world.clock.advance(4_000);
+    await write(world, 'us', increment);
+    await world.clock.advance(1_500);
+    expect(world.region('us').refusal).toBeUndefined();
+    expect([...world.databases.get('us')!.shard(0).publishedOffsets.values()]).toEqual([2, 2]);
+  });
+});
