@@ -32,6 +32,8 @@ export function engineConfigOf(
 /** The response to a retried command is read from its event (PROTOCOL §16). @throws SettingsError */
 function checkHistories({ mutationRetentionHours }: Settings, types: EntityTypes): void {
   for (const { name, historyDays = Infinity } of types.values()) {
+    if (historyDays !== Infinity)
+      throw new SettingsError(`${name} has historyDays, which this release does not support yet; leave it out`);
     if (24 * historyDays > mutationRetentionHours) continue;
     throw new SettingsError(
       `historyDays of ${name} is ${historyDays}, and must be longer than ATOLL_MUTATION_RETENTION_HOURS, which is ${mutationRetentionHours}`,
