@@ -16,6 +16,7 @@ import { addTraceCommand } from './commands/trace.js';
 import { addTypeCommands } from './commands/type.js';
 import { addWaitCommand } from './commands/wait.js';
 import { addWatchCommand } from './commands/watch.js';
+import { addEraseCommand } from './erasure/erase-command.js';
 import { addInitCommand } from './init/init-command.js';
 import { exitCodeOf } from './terminal/exit.js';
 import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
@@ -71,6 +72,7 @@ export function buildProgram(context: ProgramContext, options: ProgramOptions = 
   addConsoleCommand(program, invocation);
   addEntityCommands(program, invocation);
   addTransferCommands(program, invocation);
+  addEraseCommand(program, invocation);
   addQueryCommand(program, invocation);
   addConflictCommands(program, invocation);
   addHandoverCommand(program, invocation);

@@ -528,3 +528,36 @@ export const repair = z
   })
   .meta({ id: 'Repair' });
 export type RepairResponse = z.output<typeof repair>;
+
+export const erasure = z
+  .strictObject({
+    region: z.string(),
+    applied: z.boolean(),
+    exists: z.boolean().meta({ description: 'Whether the entity had a value in this region before' }),
+    dot: z.string().nullable().meta({ description: 'The event of the erasure; null after a dry run' }),
+  })
+  .meta({ id: 'Erasure' });
+export type ErasureResponse = z.output<typeof erasure>;
+
+export const erasures = z
+  .strictObject({
+    region: z.string(),
+    erasures: z.array(
+      z.strictObject({
+        dot: z.string(),
+        caller: z.string().nullable(),
+        reason: z.string().nullable(),
+        createdAt: z.string(),
+        appliedAt: z.string().meta({ description: 'Since then, this region shows no erased value' }),
+        completedAt: z.string().nullable().meta({
+          description:
+            'When this region deleted the erased events from its database; null while it stores them',
+        }),
+        statement: z.string().meta({ description: 'The text that the region of the erasure has signed' }),
+        signature: z.string().meta({ description: 'Ed25519, as base64url' }),
+        signed: z.boolean().meta({ description: 'Whether the signature fits a present key of that region' }),
+      }),
+    ),
+  })
+  .meta({ id: 'Erasures' });
+export type ErasuresResponse = z.output<typeof erasures>;

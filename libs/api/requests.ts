@@ -404,6 +404,21 @@ export const removeRegionRequest = z
     dryRun,
   })
   .meta({ id: 'RemoveRegionRequest' });
+export const erasuresQuery = z.strictObject({ type: typeName, id: entityId });
+export const eraseRequest = z
+  .strictObject({
+    type: typeName,
+    id: entityId,
+    reason: note
+      .refine((reason) => reason.trim() !== '', 'Give a reason.')
+      .meta({
+        description: 'It stays in the history, so it must have no personal data',
+        example: 'ticket 17',
+      }),
+    dryRun,
+  })
+  .meta({ id: 'EraseRequest' });
+export type EraseRequest = z.output<typeof eraseRequest>;
 export const revokeEscrowRequest = z
   .strictObject({
     from: z

@@ -41,6 +41,10 @@ export const entity = z
     stalenessMs: z.number().int().nullable().meta({
       description: 'Upper bound on the age of changes that the value lacks, in milliseconds; null if unknown',
     }),
+    erasedAt: z.string().optional().meta({
+      description:
+        'Only if the entity was erased, and not for strong reads: a version that does not cover this one is erased',
+    }),
     epoch,
     region,
     session,
@@ -187,7 +191,7 @@ export const history = z
         .strictObject({
           dot,
           origin: z.string(),
-          kind: z.enum(['update', 'delete']),
+          kind: z.enum(['update', 'delete', 'erase']),
           changes: z.array(
             z.strictObject({ field: z.string(), policyVersion: z.number().int(), change: json }),
           ),
@@ -405,6 +409,10 @@ export const notice = z
     changedFields: z
       .array(z.string())
       .meta({ description: 'Fields that this change wrote; empty for a delete', example: ['coupon'] }),
+    erased: z
+      .literal(true)
+      .optional()
+      .meta({ description: 'The change is an erasure: delete your copies of the entity' }),
     cause: z.enum(['local', 'remote', 'resolved', 'deleted']),
     dot,
     time,

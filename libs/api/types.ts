@@ -149,6 +149,8 @@ export interface ListedEntity extends EntityRef {
   readonly quarantined: boolean;
   /** Only if a list asks for it: the stored values of removed fields, and of fields with removed properties. */
   readonly removed?: JsonObject | undefined;
+  /** Only if the entity was erased, and not for strong reads: a version that does not cover this one is erased. */
+  readonly erasedAt?: string | undefined;
   /** The text fields that the read named, also if `value` is `null`. */
   readonly texts?: Readonly<Record<string, TextDifference>> | undefined;
   /** Upper bound on the age of changes that `value` lacks, in milliseconds; `null` if unknown. */
@@ -201,7 +203,7 @@ interface HybridTime {
 export interface HistoryEntry {
   readonly dot: string;
   readonly origin: string;
-  readonly kind: 'update' | 'delete';
+  readonly kind: 'update' | 'delete' | 'erase';
   readonly changes: readonly {
     readonly field: string;
     readonly policyVersion: number;
@@ -377,6 +379,8 @@ export interface Notice extends EntityRef {
   readonly seen: Seen;
   /** Fields that this change wrote; empty for a delete. `value` may also contain later changes. */
   readonly changedFields: readonly string[];
+  /** The change is an erasure: delete your copies of the entity. */
+  readonly erased?: true | undefined;
   readonly cause: 'local' | 'remote' | 'resolved' | 'deleted';
   readonly dot: string;
   /** Timestamp that the origin gave the event. */

@@ -88,6 +88,7 @@ function entityType(name: string, declaration: EntityDeclaration): EntityType {
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
     ...(historyDays !== undefined && { historyDays }),
+    ...(declaration.expires && { expires: true }),
     ...(indexes.size > 0 && { indexes }),
     fields: new Map(named.map(([field, declared]) => [field, fieldOf(name, field, declared)])),
   };

@@ -52,6 +52,8 @@ export interface EntityOptions<
    * only this far (`docs/reference/retention.md`). Default: they are kept for ever.
    */
   readonly historyDays?: number;
+  /** Deletes an entity that had no change for `historyDays`, up to a day later. Declare it in all regions. Default: false. */
+  readonly expires?: boolean;
   /** Each event carries it, so that consumers know under which schema its values were written. Default: 1. */
   readonly schemaVersion?: number;
 }
@@ -69,6 +71,7 @@ export interface EntityDeclaration<
   readonly schemaVersion: number;
   readonly partitionBy?: PartitionRule;
   readonly historyDays?: number;
+  readonly expires?: true;
 }
 
 /** The value that a read returns. */
@@ -130,6 +133,9 @@ export function entity<
   }
   checkLeases(fields);
   if (historyDays !== undefined) checkHistoryDays(historyDays);
+  const { expires = false } = options;
+  if (typeof expires !== 'boolean' || (expires && historyDays === undefined))
+    throw new DeclarationError('invalid_options', 'expires must be true or false, and true needs historyDays');
   if (partitionBy !== undefined && !isSeparator(partitionBy.idBefore)) {
     throw new DeclarationError(
       'invalid_options',
@@ -145,6 +151,7 @@ export function entity<
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
     ...(historyDays !== undefined && { historyDays }),
+    ...(expires && { expires }),
   };
 }
 

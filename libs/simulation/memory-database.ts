@@ -26,7 +26,7 @@ import {
   type ShardCommit,
   type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';
-import type { LastDeleted, Mark } from '@atoll/engine/ports/retention-log.js';
+import type { ErasureRow, LastDeleted, Mark } from '@atoll/engine/ports/retention-log.js';
 import { assertCommitRules } from '@atoll/engine/ports/shard-commit-rules.js';
 
 /** A stored event. Readers decode the bytes again, as with a real database. */
@@ -61,6 +61,8 @@ export interface ShardTable {
   promised: string;
   actors: ShardActors;
   readonly discarded: Map<string, DiscardedRow>;
+  /** By dot. */
+  readonly erasures: Map<string, ErasureRow>;
   arrivals: number;
   /** By actor and type. */
   readonly lastDeleted: Map<string, LastDeleted>;
@@ -281,6 +283,12 @@ export class MemoryDatabase {
     }
     if (part.promised !== undefined) table.promised = part.promised;
     for (const row of part.discarded) table.discarded.set(dotKey(row.dot), row);
+    for (const event of part.erasures ?? [])
+      table.erasures.set(dotKey(event.dot), {
+        event,
+        appliedMillis: this.nowMillis(),
+        completedMillis: null,
+      });
     for (const row of part.discardedMutations) this.mutations.get(row.id)?.delete(mutationKey(row));
     this.applyConflicts(part);
   }
@@ -316,6 +324,7 @@ function emptyShard(): ShardTable {
     promised: '',
     actors: firstActors,
     discarded: new Map(),
+    erasures: new Map(),
     arrivals: 0,
     lastDeleted: new Map(),
     marks: [],

@@ -5,6 +5,7 @@ import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type {
   BaseChange,
+  ErasureRow,
   LastDeleted,
   Mark,
   OwnedShard,
@@ -95,6 +96,27 @@ export class MemoryRetention implements RetentionLog {
 
   async saveRetentionProgress(owner: OwnedShard, type: string, passed: VersionVector): Promise<void> {
     this.tableOf(owner)?.retentionProgress.set(type, passed);
+  }
+
+  async erasuresOf(entity: EntityRef): Promise<readonly ErasureRow[]> {
+    return this.database.shards
+      .flatMap(({ erasures }) => [...erasures.values()])
+      .filter(({ event }) => entityKey(event.entity) === entityKey(entity))
+      .sort((a, b) => compareDots(a.event.dot, b.event.dot));
+  }
+
+  async openErasures({ shard, actor, from, to }: StreamPart, limit: number): Promise<readonly ErasureRow[]> {
+    return [...this.database.shard(shard).erasures.values()]
+      .filter(({ completedMillis }) => completedMillis === null)
+      .filter(({ event: { dot } }) => dot.actor === actor && dot.seq >= from && dot.seq <= to)
+      .sort((a, b) => compareDots(a.event.dot, b.event.dot))
+      .slice(0, limit);
+  }
+
+  async completeErasure(owner: OwnedShard, dot: Dot): Promise<void> {
+    const erasures = this.tableOf(owner)?.erasures;
+    const row = erasures?.get(dotKey(dot));
+    if (row) erasures?.set(dotKey(dot), { ...row, completedMillis: this.database.nowMillis() });
   }
 
   private tableOf({ shard, ownerEpoch }: OwnedShard): ShardTable | undefined {

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { AtollClient } from '@atoll/client';
-import { createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { combineRegions } from '@atoll/client/internal';
 import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { GrpcTestClient } from './grpc-client.js';
@@ -135,4 +135,34 @@ describe('the list of changed entities', () => {
       code: 'invalid_request',
     });
   });
+});
+
+describe('an erasure', () => {
+  it.each(['card', 'account'] as const)(
+    'ends the past and the history of a %s in every region',
+    async (type) => {
+      const ref = { type, id: 'erased' };
+      await atoll.session()[type].create(ref.id, [title('Maria')]);
+      const at = await now();
+      const request = { ...ref, reason: 'ticket 17' };
+      await expect(eraseEntity(us, { ...request, reason: ' ', dryRun: false })).rejects.toMatchObject({
+        code: 'invalid_request',
+      });
+      expect(await eraseEntity(us, { ...request, dryRun: true })).toMatchObject({
+        applied: false,
+        dot: null,
+      });
+      const { message } = await grpc.call('eraseEntity', { ...request, dryRun: false });
+      const { dot } = JSON.parse(message.json);
+      for (const region of [us, eu]) {
+        await expect
+          .poll(async () => (await region.history(ref, {})).entries)
+          .toMatchObject([{ dot, kind: 'erase', note: 'ticket 17', state: 'applied' }]);
+        expect((await region.readPast(ref, { at })).value).toBeNull();
+        expect(
+          (await region.listChanged(type, { since: '2000-01-01T00:00:00Z', id: ref.id })).entities,
+        ).toEqual([]);
+      }
+    },
+  );
 });

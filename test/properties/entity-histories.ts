@@ -32,7 +32,7 @@ export type NewCommand =
       readonly operations: readonly FieldOperation[];
       readonly observedLag: number | undefined;
     }
-  | { readonly kind: 'delete'; readonly origin: number };
+  | { readonly kind: 'delete'; readonly origin: number; readonly erases?: boolean };
 
 /** Several regions execute new commands, each in an order of its own. They receive nothing meanwhile. */
 export interface Reordering {
@@ -165,7 +165,7 @@ interface Region {
 }
 
 interface Command {
-  readonly kind: 'update' | 'delete';
+  readonly kind: 'update' | 'delete' | 'erase';
   readonly mutation: string;
   readonly operations: readonly FieldOperation[];
   readonly observedLag: number | undefined;
@@ -224,7 +224,7 @@ function newCommand(step: NewCommand, commands: Command[]): Command {
   const number = commands.length.toString(16).padStart(12, '0');
   const origin = originRegions[step.origin % originRegions.length];
   const command: Command = {
-    kind: step.kind === 'delete' ? 'delete' : 'update',
+    kind: step.kind === 'change' ? 'update' : step.erases ? 'erase' : 'delete',
     mutation: `${origin === undefined ? 'key-' : `${origin}.`}01900000-0000-7000-8000-${number}`,
     operations: step.kind === 'delete' ? [] : step.operations,
     observedLag: step.kind === 'delete' ? undefined : step.observedLag,
@@ -266,7 +266,7 @@ function createEvent(
     shard: 0,
     prev: '',
     entity: sampleEntity,
-    kind,
+    ...(kind === 'erase' ? { kind: 'delete', erasure: '' } : { kind }),
     schemaVersion: type.schemaVersion,
     changes: decided.changes,
     mutation: { id: command.mutation, digest: '' },

@@ -277,8 +277,8 @@ function showHistory(entries: readonly HistoryEntry[], output: Output): void {
       Object.entries(entry.context)
         .map(([actor, seq]) => `${actor}:${seq}`)
         .join(' '),
-      entry.kind === 'delete'
-        ? 'delete'
+      entry.kind !== 'update'
+        ? entry.kind
         : entry.changes.map((one) => `${one.field} ${JSON.stringify(one.change)}`).join(', '),
     ]),
   });

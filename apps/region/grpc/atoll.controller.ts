@@ -432,6 +432,13 @@ export class AtollGrpcController {
   }
 
   @GrpcMethod('Atoll')
+  eraseEntity(request: object, metadata: Metadata, call: GrpcCall) {
+    return this.report(metadata, call, async (context) =>
+      this.api.erase(context, validate(requests.eraseRequest, request, '')),
+    );
+  }
+
+  @GrpcMethod('Atoll')
   getVerification(_request: object, metadata: Metadata, call: GrpcCall) {
     return this.report(metadata, call, () => this.api.lastVerification());
   }
@@ -439,6 +446,13 @@ export class AtollGrpcController {
   @GrpcMethod('Atoll')
   repair(request: object, metadata: Metadata, call: GrpcCall) {
     return this.report(metadata, call, async (context) => this.api.repair(context, validate(requests.repairRequest, request, '')));
+  }
+
+  @GrpcMethod('Atoll')
+  getErasures(request: object, metadata: Metadata, call: GrpcCall) {
+    return this.report(metadata, call, async () =>
+      this.api.erasures(validate(requests.erasuresQuery, request, '/query')),
+    );
   }
 
   /** Operator calls return the JSON of the HTTP endpoint. */

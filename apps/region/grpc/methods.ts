@@ -58,4 +58,6 @@ export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, Clie
   ['Verify', 'observe'],
   ['GetVerification', 'observe'],
   ['Repair', 'admin'],
+  ['EraseEntity', 'admin'],
+  ['GetErasures', 'observe'],
 ]);

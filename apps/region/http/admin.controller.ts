@@ -4,6 +4,8 @@ import * as responses from '@atoll/api/admin-responses.js';
 import type { RequestContext } from '../operations/request-context.js';
 import {
   drainEscrowRequest,
+  eraseRequest,
+  erasuresQuery,
   handoverRequest,
   joinRegionRequest,
   removeRegionRequest,
@@ -251,6 +253,43 @@ export class AdminController {
   })
   repair(@ValidHeaders() request: RequestContext, @ValidBody(repairRequest) body: z.output<typeof repairRequest>) {
     return this.api.repair(request, body);
+  }
+
+  @Post('erase')
+  @Operation({
+    name: 'EraseEntity',
+    summary: 'Delete an entity with its conflicts, and end its history; a dry run unless `dryRun` is false',
+    role: 'admin',
+    response: responses.erasure,
+    headers: ['Atoll-Max-Wait'],
+    errors: [
+      'unknown_type',
+      'not_caught_up',
+      'entity_quarantined',
+      'not_leader',
+      'no_majority',
+      'owner_moved',
+      'clock_out_of_bounds',
+    ],
+  })
+  erase(
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(eraseRequest) body: z.output<typeof eraseRequest>,
+  ) {
+    return this.api.erase(request, body);
+  }
+
+  @Get('erasures')
+  @Operation({
+    name: 'GetErasures',
+    summary: 'The erasures of an entity, and whether this region has completed them',
+    role: 'observe',
+    response: responses.erasures,
+    acceptsQuery: true,
+    errors: ['unknown_type'],
+  })
+  erasures(@ValidQuery(erasuresQuery) entity: z.output<typeof erasuresQuery>) {
+    return this.api.erasures(entity);
   }
 
   @Get('slo')

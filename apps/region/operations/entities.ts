@@ -295,6 +295,7 @@ function listedEntity(context: ApiContext, outcome: ReadOutcome): ListedEntity {
     version: encodeVersion(seen),
     seen: vectorObject(seen),
     conflicts: [...openConflicts],
+    ...(outcome.erasures && { erasedAt: encodeVersion(outcome.erasures) }),
     quarantined,
     stalenessMs,
     ...epochField(outcome),
@@ -369,7 +370,7 @@ function historyEntry(
   return {
     dot: formatDot(event.dot, event.shard),
     origin: regionOf(event.dot.actor),
-    kind: event.kind,
+    kind: event.erasure === undefined ? event.kind : 'erase',
     changes: event.changes.flatMap(({ field, policyVersion, change }) => {
       const shown = shownChange(type, field, change);
       return shown === undefined ? [] : [{ field, policyVersion, change: inCanonicalOrder(shown) }];

@@ -89,6 +89,7 @@ function noticeResponse(context: ApiContext, notice: ChangeNotice): NoticeRespon
     version: encodeVersion(seen),
     seen: vectorObject(seen),
     changedFields: changedFields.filter((name) => !fields?.get(name)?.isRemoved),
+    ...(notice.isErasure && { erased: true }),
     cause,
     dot,
     time: { wallMillis: time.wallMillis, counter: time.counter },

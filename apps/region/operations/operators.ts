@@ -1,6 +1,8 @@
 import type { Quantiles } from '@atoll/adapters/metrics/prometheus.js';
 import type {
   ChangeMembersResponse,
+  ErasureResponse,
+  ErasuresResponse,
   HandoverResponse,
   LastVerificationResponse,
   MembersResponse,
@@ -13,10 +15,12 @@ import type {
   TypesResponse,
   VerificationResponse,
 } from '@atoll/api/admin-responses.js';
-import type { HandoverRequest, MembersRequest, MoveTypeRequest, RepairRequest, VerifyRequest } from '@atoll/api/requests.js';
+import type { EraseRequest, HandoverRequest, MembersRequest, MoveTypeRequest, RepairRequest, VerifyRequest } from '@atoll/api/requests.js';
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { formatEpoch, noEpoch } from '@atoll/core/consensus/epoch.js';
 import { mayLead, type MemberChange, type Membership } from '@atoll/core/consensus/membership.js';
+import { erasureStatement } from '@atoll/core/entity/erasure.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ShardOwner } from '@atoll/engine/ports/event-log.js';
 import type {
@@ -149,6 +153,23 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
       };
       const completeAt = completeMillis === undefined ? null : new Date(completeMillis).toISOString();
       return { body: { region, last: last ?? null, completeAt } };
+    },
+
+    async erasures(entity: EntityRef): Promise<Result<ErasuresResponse>> {
+      const erasures = (await service.erasures(entity)).map(
+        ({ event, appliedMillis, completedMillis, isSigned }) => ({
+          dot: formatDot(event.dot, event.shard),
+          caller: event.caller ?? null,
+          reason: event.note ?? null,
+          createdAt: new Date(event.time.wallMillis).toISOString(),
+          appliedAt: new Date(appliedMillis).toISOString(),
+          completedAt: completedMillis === null ? null : new Date(completedMillis).toISOString(),
+          statement: erasureStatement(event),
+          signature: event.erasure ?? '',
+          signed: isSigned,
+        }),
+      );
+      return { body: { region, erasures } };
     },
 
     async slo(): Promise<Result<SloResponse>> {
@@ -303,6 +324,23 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
       return audited(request, { action: 'Repair', target, dryRun }, async () => {
         const { reason = null, ...result } = await service.repair({ entity, events, from, dryRun });
         return { body: { region, ...result, reason } };
+      });
+    },
+
+    erase(
+      request: RequestContext,
+      { type, id, reason, dryRun }: EraseRequest,
+    ): Promise<Result<ErasureResponse>> {
+      const { maxWaitMillis, caller } = request;
+      const entity = { type, id };
+      return audited(request, { action: 'EraseEntity', target: { type, id, reason }, dryRun }, async () => {
+        const exists = (await service.read(entity, { maxWaitMillis })).value !== undefined;
+        if (dryRun) return { body: { region, applied: false, exists, dot: null } };
+        const { dot, shard } = await service.submit(
+          { entity, kind: 'erase', operations: [], note: reason, ...(caller && { caller: caller.name }) },
+          { maxWaitMillis },
+        );
+        return { body: { region, applied: true, exists, dot: formatDot(dot, shard) } };
       });
     },
 

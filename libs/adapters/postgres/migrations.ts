@@ -420,6 +420,32 @@ create table atoll.mark (
   primary key (shard, number)
 );
 
+-- The audit entries of erasures. completed_at is null while the erased events are stored.
+create table atoll.erasure (
+  seq bigint not null,
+  applied_at timestamptz not null default now(),
+  completed_at timestamptz,
+  shard smallint not null,
+  actor text collate "C" not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  event bytea not null,
+  primary key (shard, actor, seq)
+);
+create index erasure_entity on atoll.erasure (entity_type, entity_id);
+create index erasure_open on atoll.erasure (shard, actor, seq) where completed_at is null;
+
+-- Without erased events.
+create or replace view atoll.event_view as
+  select event.shard, actor.name as actor, event.seq, event.entity_type, event.entity_id,
+         encode(event.hash, 'hex') as hash, event.stored_at, convert_from(event.bytes, 'UTF8')::json as event
+  from atoll.event join atoll.actor on actor.id = event.actor
+  where not exists (
+    select from atoll.erasure
+    where erasure.entity_type = event.entity_type and erasure.entity_id = event.entity_id
+      and atoll.parse_value(event.bytes) ->> 'kind' is distinct from 'erase'
+      and coalesce(atoll.parse_value(event.bytes) -> 'context' -> erasure.actor, '0') < to_jsonb(erasure.seq));
+
 -- The events that retention has passed. The table can be emptied at any time.
 create table atoll.retention_progress (
   shard smallint not null,

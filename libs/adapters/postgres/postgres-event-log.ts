@@ -43,6 +43,7 @@ import { seeRights } from './requirements/connection-failures.js';
 import { ServerCheck } from './requirements/server-check.js';
 import { readServerIdentity } from './requirements/server-identity.js';
 import * as deletions from './retention/deletions.js';
+import * as erasures from './retention/erasures.js';
 import * as marks from './retention/marks.js';
 import * as shardReads from './shard-reads.js';
 import * as repairs from './verification/repairs.js';
@@ -348,14 +349,29 @@ export class PostgresEventLog implements EventLog {
   // Retention
 
   readonly bases: EventLog['bases'] = (...args) => mapErrors(deletions.bases(this.pools.reads, ...args));
-  readonly deleteEvents: EventLog['deleteEvents'] = (...args) => mapErrors(deletions.deleteEvents(this.pools.reads, ...args));
-  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) => mapErrors(deletions.deleteDiscarded(this.pools.reads, ...args));
-  readonly lastDeleted: EventLog['lastDeleted'] = (...args) => mapErrors(deletions.lastDeleted(this.pools.reads, ...args));
+  readonly deleteEvents: EventLog['deleteEvents'] = (...args) =>
+    mapErrors(deletions.deleteEvents(this.pools.reads, ...args));
+  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) =>
+    mapErrors(deletions.deleteDiscarded(this.pools.reads, ...args));
+  readonly lastDeleted: EventLog['lastDeleted'] = (...args) =>
+    mapErrors(deletions.lastDeleted(this.pools.reads, ...args));
   readonly marks: EventLog['marks'] = (...args) => mapErrors(marks.marks(this.pools.reads, ...args));
   readonly addMark: EventLog['addMark'] = (...args) => mapErrors(marks.addMark(this.pools.reads, ...args));
-  readonly entitiesIn: EventLog['entitiesIn'] = (...args) => mapErrors(marks.entitiesIn(this.pools.reads, ...args));
-  readonly retentionProgress: EventLog['retentionProgress'] = (...args) => mapErrors(marks.retentionProgress(this.pools.reads, ...args));
-  readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) => mapErrors(marks.saveRetentionProgress(this.pools.reads, ...args));
+  readonly entitiesIn: EventLog['entitiesIn'] = (...args) =>
+    mapErrors(marks.entitiesIn(this.pools.reads, ...args));
+  readonly retentionProgress: EventLog['retentionProgress'] = (...args) =>
+    mapErrors(marks.retentionProgress(this.pools.reads, ...args));
+  readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) =>
+    mapErrors(marks.saveRetentionProgress(this.pools.reads, ...args));
+
+  // Erasures
+
+  readonly erasuresOf: EventLog['erasuresOf'] = (...args) =>
+    mapErrors(erasures.erasuresOf(this.pools.reads, ...args));
+  readonly openErasures: EventLog['openErasures'] = (...args) =>
+    mapErrors(erasures.openErasures(this.pools.reads, ...args));
+  readonly completeErasure: EventLog['completeErasure'] = (...args) =>
+    mapErrors(erasures.completeErasure(this.pools.reads, ...args));
 
   // Verification
 

@@ -127,7 +127,7 @@ export function historyEvents({ entity, entries }: LoggedHistory): readonly Hist
       actor,
       seq: Number(seq),
       dot,
-      kind,
+      kind: kind === 'erase' ? 'delete' : kind,
       changes,
       context,
       mutationId,

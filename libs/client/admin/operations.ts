@@ -1,6 +1,8 @@
 import type {
   ChangeMembersResponse,
   DiscardedResponse,
+  ErasureResponse,
+  ErasuresResponse,
   EscrowOperationResponse,
   HandoverResponse,
   LinksResponse,
@@ -44,6 +46,8 @@ export type TypeMoveResult = MoveTypeResponse;
 /** How a type is replicated in one shard. */
 export type ShardMode = MoveTypeResponse['shards'][number];
 export type Consistency = MoveTypeResponse['goal'];
+/** The audit entry of an erasure, and its progress in one region. */
+export type Erasure = ErasuresResponse['erasures'][number];
 export type EscrowOperationResult = EscrowOperationResponse;
 
 export function readTopology(region: AdminClient): Promise<Topology> {
@@ -185,4 +189,21 @@ export function revokeEscrow(
     ...request,
     databaseIsDestroyed: true,
   });
+}
+
+/** Erases an entity in all regions. docs/reference/erasure.md lists what remains. A repeated request erases it again. */
+export function eraseEntity(
+  region: AdminClient,
+  request: { readonly type: string; readonly id: string; readonly reason: string; readonly dryRun: boolean },
+): Promise<ErasureResponse> {
+  return region.post<ErasureResponse>('/v1/admin/erase', request);
+}
+
+/** The erasures of an entity that the region has applied. */
+export async function readErasures(
+  region: AdminClient,
+  { type, id }: { readonly type: string; readonly id: string },
+): Promise<readonly Erasure[]> {
+  return (await region.get<ErasuresResponse>(`/v1/admin/erasures?${new URLSearchParams({ type, id })}`))
+    .erasures;
 }

@@ -127,6 +127,7 @@ export function finish(
   // `round`
   if (record.round !== round.name) return record;
   if ('status' in response) return afterStatus(record, round, response.status, end);
+  if ('erased' in response) return cleared(record);
   if ('denied' in response) return afterDenial(withAttempts(record, round, []), response.denied, end);
 
   let next = withFields(withAttempts(record, round, response.outcomes), response);
@@ -288,9 +289,13 @@ function afterDenial(record: EntityRecord, denied: string, end: RoundEnd): Entit
   for (const change of record.changes)
     if (!change.dot && next.changes.includes(change))
       next = refuse(next, change, { reason: denied, code: 'permission_denied' }, end);
-  const resets = { ...next.resets };
-  for (const field of Object.keys(next.texts)) resets[field] = (resets[field] ?? 0) + 1;
-  return { ...emptyRecord(record), fields: next.fields, refusals: next.refusals, resets, denied };
+  return { ...cleared(next), refusals: next.refusals, denied };
+}
+
+function cleared(record: EntityRecord): EntityRecord {
+  const resets = { ...record.resets };
+  for (const field of Object.keys(record.texts)) resets[field] = (resets[field] ?? 0) + 1;
+  return { ...emptyRecord(record), fields: record.fields, resets };
 }
 
 function replace(record: EntityRecord, change: Change, ...others: readonly Change[]): EntityRecord {

@@ -114,7 +114,12 @@ export interface Denial {
   readonly denied: string;
 }
 
-export type SyncResponse = SyncResult | Denial;
+/** The entity was erased after the version `after`. The page drops its value and its changes, and reads the entity again. */
+export interface Erasure {
+  readonly erased: true;
+}
+
+export type SyncResponse = SyncResult | Denial | Erasure;
 
 export interface ListQuery extends Pick<EntityQuery, 'index' | 'where' | 'range' | 'order' | 'limit'> {
   readonly type: string;

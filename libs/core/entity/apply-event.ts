@@ -6,6 +6,7 @@ import type { Event, FieldChange } from '../events/event.js';
 import { stampOfEvent, stampChange, type CommandStamp } from '../crdt/duplicates.js';
 import type { EntityState } from './entity-state.js';
 import { addsSomething, type EntityType, fieldOf } from './entity-type.js';
+import { applyErased, isErased } from './erasure.js';
 import { needsRebuild, type StampedChange } from '../crdt/policy.js';
 import { withoutRemoved } from '../crdt/rebuild.js';
 
@@ -38,6 +39,8 @@ export function applyEvent(
   copies: readonly Dot[],
 ): Applied | Rebuild {
   if (includes(state.seen, event.dot)) return { kind: 'applied', state };
+  if (event.erasure !== undefined || isErased(event, state.erased?.by))
+    return { kind: 'applied', state: applyErased(state, [event]) };
   if (copies.some((copy) => includes(state.seen, copy))) return { kind: 'rebuild', reason: 'duplicate' };
   const seen = withDot(state.seen, event.dot);
   const events = state.events + 1;

@@ -20,6 +20,7 @@ import type { Json, JsonObject } from '../encoding/json.js';
 import type { Event } from '../events/event.js';
 import { decodeEntity, emptyEntity, encodeEntity, type EntityState } from './entity-state.js';
 import { fieldOf, type EntityType } from './entity-type.js';
+import { isErased } from './erasure.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 
 /**
@@ -176,15 +177,21 @@ interface Page {
   readonly readUpTo: VersionVector;
 }
 
-function* readPage({ upTo, known }: Advance, request: PageRequest): Reading<Page> {
+function* readPage({ upTo, known, current }: Advance, request: PageRequest): Reading<Page> {
   const stored = yield request;
   const unread = lastOfFullStreams(stored, request.limit);
   const end = lastOf(unread, emptyVector);
   return {
-    events: stored.filter(({ dot }) => includes(known, dot)),
+    events: stored.filter(({ dot }) => includes(known, dot)).map((event) => withoutErased(event, current)),
     unread,
     readUpTo: new Map([...upTo].map(([actor, seq]) => [actor, Math.min(seq, end.get(actor) ?? seq)])),
   };
+}
+
+/** The erasure may be in a later page. An erased event has no changes, and is no copy of another one. */
+function withoutErased(event: Event, { erased }: EntityState): Event {
+  if (!isErased(event, erased?.by)) return event;
+  return { ...event, changes: [], mutation: { id: dotKey(event.dot), digest: '' } };
 }
 
 /** The last event of each actor that has as many as the page can hold. */
@@ -270,7 +277,7 @@ function removesSomething(type: EntityType, event: Event): boolean {
 
 /** Whether an event can take the effect away from events that it has seen, as a revocation of escrow does. */
 export function discardsSomething(type: EntityType, event: Event): boolean {
-  const changes = event.changes.filter(({ field }) => fieldOf(type, field).policy.discarding);
+  const changes = event.changes.filter(({ field }) => type.fields.get(field)?.policy.discarding);
   return hasChange(type, { changes }, (policy, change) => policy.discarding?.isDiscarding(change) === true);
 }
 
@@ -280,9 +287,10 @@ function hasChange(
   isWanted: (policy: AnyPolicy, change: unknown) => boolean,
 ): boolean {
   return changes.some(({ field, change: json }) => {
-    const { policy } = fieldOf(type, field);
-    const change: unknown = policy.readChange(json);
-    return change !== undefined && isWanted(policy, change);
+    // An erased event is applied even if its fields are unknown.
+    const policy = type.fields.get(field)?.policy;
+    const change: unknown = policy?.readChange(json);
+    return policy !== undefined && change !== undefined && isWanted(policy, change);
   });
 }
 

@@ -26,7 +26,7 @@ export interface FieldOperation extends Operation {
 }
 
 export interface EntityCommand {
-  readonly kind: 'update' | 'delete';
+  readonly kind: 'update' | 'delete' | 'erase';
   readonly operations: readonly FieldOperation[];
   /** Whether the client sent the version that it had read. */
   readonly hasObserved: boolean;
@@ -89,6 +89,8 @@ export function decideChange(
     'INV-6: the context of a command includes the state that it is decided on',
   );
   const exists = state.liveUpdates.size > 0;
+  // Also of a type that this release does not declare, and of a deleted entity, whose history remains.
+  if (command.kind === 'erase') return decideDelete(command, true);
   const plan = planOperations(type, state, command, stamp);
   if ('code' in plan) return plan;
   const { operations, origins } = plan;

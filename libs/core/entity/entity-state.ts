@@ -13,6 +13,7 @@ import { shardsMax } from '../events/sharding.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import type { CopiesByDot } from '../crdt/duplicates.js';
 import { type EntityType, type Field, fieldOf } from './entity-type.js';
+import type { Erased } from './erasure.js';
 import type { ReadContext } from '../crdt/policy.js';
 import { decodeConflictSummary, encodeConflictSummary, type ConflictSummary } from './conflict-summary.js';
 import { decodeDot, encodeDot, storedArray, storedNumber, storedObject } from '../crdt/state-codec.js';
@@ -46,6 +47,8 @@ export interface EntityState {
    * first. Usually empty.
    */
   readonly copies: ReadonlyMap<string, readonly Dot[]>;
+  /** Absent if the entity was never erased. */
+  readonly erased?: Erased;
   /**
    * Unstable dependencies of the applied events; absent if there are none. Not part of the value: they are
    * added to the session tokens of causal reads, and may differ between regions.
@@ -121,7 +124,7 @@ export function unwrittenValue({ policy, fallback = null }: Field): Json {
  * `seen`, which is the case until the first delete or duplicate.
  */
 export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
-  const { seen, events, liveUpdates, dependencies, conflicts } = state;
+  const { seen, events, liveUpdates, dependencies, conflicts, erased } = state;
   const areAllLive = liveUpdates === seen || compare(liveUpdates, seen) === 'equal';
   const encoded: [string, Json][] = [];
   for (const [name, field] of state.fields) {
@@ -132,13 +135,14 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
   const deletes = state.deletes.toSorted(compareDots).map(encodeDot);
   const fields = Object.fromEntries(encoded);
   // Keys are in canonical order, which makes `canonicalText` fast.
-  if (!dependencies && !conflicts && areAllLive)
+  if (!dependencies && !conflicts && !erased && areAllLive)
     return { copies, deletes, events, fields, seen: encodeVector(seen) };
   return {
     ...(conflicts && { conflicts: encodeConflictSummary(conflicts) }),
     copies,
     deletes,
     ...(dependencies && { dependencies: encodeSession(dependencies) }),
+    ...(erased && { erased: [encodeVector(erased.by), encodeVector(erased.events)] }),
     events,
     fields,
     seen: encodeVector(seen),
@@ -196,8 +200,14 @@ export function decodeEntity(type: EntityType, json: Json): EntityState {
     copies,
     ...(stored.dependencies !== undefined && { dependencies: decodeDependencies(stored.dependencies) }),
     ...(stored.conflicts !== undefined && { conflicts: decodeConflictSummary(stored.conflicts) }),
+    ...(stored.erased !== undefined && { erased: decodeErased(stored.erased) }),
     ...(isOutdated && { isOutdated }),
   };
+}
+
+function decodeErased(json: Json): Erased {
+  const [by, events] = storedArray(json);
+  return { by: decodeStoredVector(by), events: decodeStoredVector(events) };
 }
 
 function decodeDependencies(json: Json): Dependencies {

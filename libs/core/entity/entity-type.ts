@@ -50,6 +50,8 @@ export interface EntityType {
   readonly indexes?: ReadonlyMap<string, IndexDefinition>;
   /** How long this region keeps the events. Other regions do not learn it. Absent: for ever. */
   readonly historyDays?: number;
+  /** An entity without an event for `historyDays` is deleted. Other regions do not learn it. */
+  readonly expires?: true;
 }
 
 /** No younger event is deleted, so that a region can catch up from a backup of this age. */

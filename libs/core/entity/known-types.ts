@@ -40,6 +40,7 @@ export function withDescription(
     ...(partitionBy && { partitionBy }),
     ...(declared?.indexes && { indexes: declared.indexes }),
     ...(declared?.historyDays !== undefined && { historyDays: declared.historyDays }),
+    ...(declared?.expires && { expires: true }),
   };
 }
 

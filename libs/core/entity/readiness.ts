@@ -4,6 +4,7 @@ import { isBeyondDrift } from '../clocks/hybrid-timestamp.js';
 import { covers, firstMissing, includes, seqOf, type VersionVector } from '../clocks/version-vector.js';
 import { dependsOnItself, type Dependency } from '../sessions/dependencies.js';
 import type { EntityType } from './entity-type.js';
+import { isErased } from './erasure.js';
 import type { Event, UnreadValue } from '../events/event.js';
 
 export type QuarantinedReason =
@@ -50,6 +51,8 @@ export interface ReadinessInput {
   readonly event: Event;
   /** The entity's `seen`. */
   readonly seen: VersionVector;
+  /** The last applied erasure of each actor. Default: none. */
+  readonly erasures?: VersionVector;
   /** Whether an earlier event of the entity is quarantined. */
   readonly isEntityQuarantined: boolean;
   /** The region's current actor. */
@@ -88,7 +91,13 @@ function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined 
   const { type, event, copies } = input;
   if (event.isUnreadable === true) return 'unreadable';
   const isOwn = event.dot.actor === input.ownActor;
-  if (input.isEntityQuarantined && !isOwn) return 'quarantined';
+  const isErasure = event.erasure !== undefined;
+  // An erased event has no effect, so only its place in the log matters. That is the way out of a quarantine (PROTOCOL §17).
+  if (!isErasure && type !== undefined && isErased(event, input.erasures))
+    return omitsOwnEvents(input) || hasImpossibleDependencies(input) || includes(event.context, event.dot)
+      ? 'invalid_change'
+      : undefined;
+  if (input.isEntityQuarantined && !isOwn && !isErasure) return 'quarantined';
   if (type === undefined) return 'unknown_type';
   assert(
     type.name === event.entity.type,

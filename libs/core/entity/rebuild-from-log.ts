@@ -1,5 +1,5 @@
 import { assert } from '../encoding/assert.js';
-import { compareDots, type Actor, type Dot } from '../clocks/dot.js';
+import { compareDots, dotKey, type Actor, type Dot } from '../clocks/dot.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
 import { causalSize, includes, union, emptyVector, type VersionVector } from '../clocks/version-vector.js';
 import type { Event } from '../events/event.js';
@@ -18,6 +18,7 @@ import {
 import { withoutContributions } from './apply-event.js';
 import { emptyEntity, type EntityState } from './entity-state.js';
 import { addsSomething, type DeleteRule, type EntityType, fieldOf } from './entity-type.js';
+import { applyErased, isErased } from './erasure.js';
 import { needsRebuild, type AnyPolicy, type StampedChange } from '../crdt/policy.js';
 import { withoutRemoved } from '../crdt/rebuild.js';
 
@@ -47,6 +48,21 @@ export function rebuildFromLog(
   events: readonly Event[],
   start: EntityState = emptyEntity,
   through?: VersionVector,
+): EntityState {
+  if (!start.erased && events.every(({ erasure }) => erasure === undefined))
+    return applyCommands(type, events, start, through);
+  const once = [...new Map(events.map((event) => [dotKey(event.dot), event])).values()];
+  const state = applyErased(start, once, through);
+  const { erased } = state;
+  const left = once.filter((event) => !isErased(event, erased?.by));
+  return { ...applyCommands(type, left, state, through), ...(erased && { erased }) };
+}
+
+function applyCommands(
+  type: EntityType,
+  events: readonly Event[],
+  start: EntityState,
+  through: VersionVector | undefined,
 ): EntityState {
   const all = groupIntoCommands(events);
   const copies: CopiesByDot = new Map([...copiesByDot(all), ...start.copies]);

@@ -38,6 +38,7 @@ export const typeNameLengthMax = 64;
 const mutationIdLengthMax = 256;
 const epochLengthMax = 64;
 const hashLengthMax = 64;
+const signatureLengthMax = 128;
 /** Levels of JSON around the change of a field. */
 const levelsAboveChange = 3;
 
@@ -49,16 +50,19 @@ const levelsAboveChange = 3;
  */
 export function encodeEvent(event: Event): string {
   const { dot, entity, time, mutation, acks, caller, dependencies, description, epoch } = event;
-  const { group, noop, note, observed, phase, resolves, trace, unread } = event;
+  const { erasure, group, noop, note, observed, phase, resolves, trace, unread } = event;
   let text = `{${acks === undefined ? '' : '"acks":true,'}"actor":"${escaped(dot.actor)}"`;
   if (caller !== undefined) text += `,"caller":"${escaped(caller)}"`;
   text += `,"changes":[${changesText(event.changes)}],"context":${vectorText(event.context)}`;
   if (dependencies) text += `,"dependencies":${canonicalText(encodeDependencies(dependencies))}`;
   if (description !== undefined) text += `,"description":${canonicalText(description)}`;
   if (epoch !== undefined) text += `,"epoch":${quoted(epoch)}`;
+  if (erasure !== undefined) text += `,"erasure":${quoted(erasure)}`;
+  // A release without erasures quarantines this kind. It would ignore an unknown key, and only delete the entity.
+  const kind = erasure === undefined ? event.kind : 'erase';
   if (group) text += `,"group":[${group.index},${group.size}]`;
   text +=
-    `,"id":"${escaped(entity.id)}","kind":"${event.kind}",` +
+    `,"id":"${escaped(entity.id)}","kind":"${kind}",` +
     `"mutation":["${escaped(mutation.id)}","${escaped(mutation.digest)}"]`;
   if (noop !== undefined) text += ',"noop":true';
   if (note !== undefined) text += `,"note":${quoted(note)}`;
@@ -201,10 +205,12 @@ function parseObject(text: string): JsonObject | undefined {
 }
 
 function readEnvelope(json: JsonObject): Event | undefined {
-  const { actor, seq, shard, prev, type, id, kind, schema } = json;
+  const { actor, seq, shard, prev, type, id, schema, erasure } = json;
   if (!isText(actor, actorLengthMax) || !isCount(seq) || seq < 1) return undefined;
   if (!isCount(shard) || !isText(prev, hashLengthMax)) return undefined;
   if (!isType(type) || !isEntityId(id) || !isCount(schema)) return undefined;
+  const isErasure = json.kind === 'erase' && isText(erasure, signatureLengthMax);
+  const kind = isErasure ? 'delete' : json.kind;
   if (kind !== 'update' && kind !== 'delete') return undefined;
   const changes = readChanges(json.changes);
   const context = decodeVector(json.context);
@@ -228,6 +234,7 @@ function readEnvelope(json: JsonObject): Event | undefined {
     time: { wallMillis: time[0], counter: time[1], actor },
     mutation: { id: mutationId, digest },
     ...optional,
+    ...(isErasure && { erasure }),
   };
 }
 

@@ -105,6 +105,8 @@ export interface Event {
   readonly note?: string;
   /** The change left every value as it was, in the region that created the event. Retries get the same answer from it. */
   readonly noop?: true;
+  /** Makes a delete an erasure (PROTOCOL §17): the signature of its region over `erasureStatement`, as base64url. */
+  readonly erasure?: string;
   /** This release cannot decode all of the event, so it has no changes here. It is quarantined. */
   readonly isUnreadable?: true;
 }

@@ -30,13 +30,15 @@ export function decodeBase(type: EntityType, json: Json): Base {
   return { state, known, untilMillis: storedNumber(stored.untilMillis) };
 }
 
-/** The events of a base that stay in the log. A conflict with a value of a multi-value field needs the event that wrote it. */
+/** The events of a base that stay in the log. A conflict with a value of a multi-value field needs the event that wrote it. The history begins with the last erasures. */
 export function keptEvents(type: EntityType, { state }: Base): readonly Dot[] {
-  return [...state.fields].flatMap(([name, field]) => {
+  const erasures = [...(state.erased?.by ?? [])].map(([actor, seq]) => ({ actor, seq }));
+  const values = [...state.fields].flatMap(([name, field]) => {
     const { policy } = fieldOf(type, name);
     const siblings = policy.replacesObserved ? (policy.siblings?.(field, []) ?? []) : [];
     return siblings.flatMap(({ dot }) => state.copies.get(dotKey(dot)) ?? [dot]);
   });
+  return [...erasures, ...values];
 }
 
 /**

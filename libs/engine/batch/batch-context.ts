@@ -6,13 +6,15 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { ClusterView } from '@atoll/core/crdt/policy.js';
 import type { Limits } from '../ports/limits.js';
 import type { BatchData } from './batch-data.js';
-import type { Hashing } from '../ports/record-auth.js';
+import type { Hashing, RecordAuth } from '../ports/record-auth.js';
 
 /** What the decisions of a batch in one shard depend on, as it was when the batch began. `BatchLoader` creates it. */
 export interface BatchContext {
   readonly types: EntityTypes;
   readonly ownActor: Actor;
   readonly hashing: Hashing;
+  /** Signs erasures. The same bytes get the same signature. */
+  readonly auth: Pick<RecordAuth, 'sign'>;
   /** Wall time. While this region's clock is not trusted, it is the time of the other regions' clocks. */
   readonly nowMillis: number;
   /** If false, the region creates no events (PROTOCOL §10). */

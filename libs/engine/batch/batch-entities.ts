@@ -10,6 +10,8 @@ import { WorkingEntity } from './working-entity.js';
 
 /** The entities that a batch reads and changes. */
 export class BatchEntities {
+  /** The erasures that the batch has applied. */
+  readonly erasures: Event[] = [];
   private readonly working = new Map<string, WorkingEntity>();
   /** Keys of the entities that have changed, in the order of their first change. */
   private readonly changedKeys = new Set<string>();
@@ -51,6 +53,7 @@ export class BatchEntities {
     this.addConflicts(entity.apply(type, event, duplicates));
     this.changedKeys.add(entity.key);
     counts.applied += 1;
+    if (event.erasure !== undefined) this.erasures.push(event);
     if (duplicates.length > 0) counts.duplicates += 1;
   }
 

@@ -10,6 +10,7 @@ import { encodeEvent, findUnreadablePart } from '@atoll/core/events/event-codec.
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
 import { decideChange, type EntityStamp } from '@atoll/core/entity/decide-change.js';
 import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
+import { erasureStatement, isErased } from '@atoll/core/entity/erasure.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import type { Hashing } from '../ports/record-auth.js';
@@ -160,6 +161,10 @@ function createEvent(batch: CreationContext, part: PreparedCommand, place: Place
   if (phase > 0) event.phase = phase;
   const description = batch.descriptions.missing(type, event.changes, place.earlier);
   if (description !== undefined) event.description = description;
+  if (part.kind === 'erase')
+    event.erasure = context.hashing.base64Url(
+      context.auth.sign(context.hashing.utf8(erasureStatement(event))),
+    );
   const unreadable = findUnreadablePart(event);
   if (unreadable !== undefined)
     return refuse(
@@ -213,7 +218,7 @@ function eventOf(command: PreparedCommand, decided: DecidedChange): Writable<Eve
     dot: at.dot,
     prev: place.prev,
     entity: command.entity,
-    kind: command.kind,
+    kind: command.kind === 'erase' ? 'delete' : command.kind,
     schemaVersion: type.schemaVersion,
     changes,
     context: at.context,
@@ -269,7 +274,7 @@ export function repeatOutcome(
 function checkVersion(
   { ifMatch, observed }: PreparedCommand,
   consistency: Consistency,
-  { seen, liveUpdates }: EntityState,
+  { seen, liveUpdates, erased }: EntityState,
   lastSeqs: ReadonlyMap<Actor, number>,
 ): Refused | undefined {
   const isStrong = consistency === 'strong';
@@ -282,6 +287,8 @@ function checkVersion(
   if (typeof ifMatch === 'object' && !ifMatch.some((version) => compare(version, seen) === 'equal'))
     return refuse('precondition_failed', `the entity has another version ${where} than If-Match names`);
   if (!observed) return undefined;
+  if (observed.size > 0 && isErased({ context: observed }, erased?.by))
+    return refuse('precondition_failed', 'the entity was erased after the observed version; read it again');
   if (isStrong && compare(observed, seen) !== 'equal')
     return refuse(
       'precondition_failed',
@@ -340,6 +347,8 @@ function checkUnapplied(
     // A quarantined event may have changed the escrow of this region.
     const mayChangeEscrow =
       row.state === 'quarantined' && escrowFields(context.types.get(command.entity.type)).length > 0;
+    // An erasure also erases the events that it has not seen.
+    if (!isOwn && command.kind === 'erase') continue;
     if (!isOwn && !mayChangeEscrow && !includes(command.sessionVector, row.dot)) continue;
     if (row.state === 'quarantined') return { kind: 'refused', error: entityQuarantined(row.entity) };
     return refuse('not_caught_up', 'this region has not applied an event yet that the session has seen');

@@ -274,10 +274,12 @@ export class EventApplier {
     // PROTOCOL §12: the region's policies have to be compared first. Its events are replayed after that.
     if (!context.arePoliciesCompared(actor)) return { kind: 'pending', cause: { kind: 'policies' } };
     const type = context.types.get(event.entity.type);
+    const { seen, erasures } = this.parts.entities.of(event.entity);
     const readiness = checkReadiness({
       type,
       event,
-      seen: this.parts.entities.of(event.entity).seen,
+      seen,
+      erasures,
       isEntityQuarantined,
       ownActor: context.ownActor,
       nowMillis: context.nowMillis,

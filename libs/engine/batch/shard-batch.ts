@@ -238,6 +238,7 @@ export class ShardBatch {
       newlyApplied: this.unapplied.removedDots(),
       ...this.entities.conflictRows(),
       ...this.strong.rows(),
+      ...(this.entities.erasures.length > 0 && { erasures: this.entities.erasures }),
     };
   }
 

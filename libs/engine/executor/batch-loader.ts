@@ -149,7 +149,7 @@ export class BatchLoader {
   }
 
   contextFor(shard: ShardState, data: BatchData): BatchContext {
-    const { hashing, types, limits, log } = this.context;
+    const { auth, hashing, types, limits, log } = this.context;
     const { clockGuard, knowledge } = this.parts;
     const { hasPolicyMismatch, arePoliciesCompared, causal } = knowledge;
     const { nowMillis, isTrusted: isClockTrusted } = clockGuard.reading();
@@ -158,6 +158,7 @@ export class BatchLoader {
       types,
       ownActor: log.identity.actor,
       hashing,
+      auth,
       nowMillis,
       isClockTrusted,
       limits,
@@ -212,12 +213,21 @@ export class BatchLoader {
       return;
     }
     if (need.kind === 'base') {
-      const base = await storedBase(this.context.log, need.entity, typeNamed(need.entity.type, this.context.types));
-      return base.state.isOutdated ? data.markUnreadable(key, entityQuarantined(need.entity)) : data.addBase(key, base);
+      const base = await storedBase(
+        this.context.log,
+        need.entity,
+        typeNamed(need.entity.type, this.context.types),
+      );
+      return base.state.isOutdated
+        ? data.markUnreadable(key, entityQuarantined(need.entity))
+        : data.addBase(key, base);
     }
     if (need.kind === 'lost') {
       assert(!data.isUnreadable(key), 'an entity that cannot be read is not rebuilt');
-      return data.markUnreadable(key, reportGap(this.context.telemetry, new EventsMissing(`events of ${key}`)));
+      return data.markUnreadable(
+        key,
+        reportGap(this.context.telemetry, new EventsMissing(`events of ${key}`)),
+      );
     }
     const cached = data.entity(key);
     // The new tail replaces the one before, which other events of the batch need.
@@ -236,7 +246,7 @@ export class BatchLoader {
       stored.map(({ event }) => event),
       state.seen,
     );
-    if (hasUnreadable(type, applied)) return data.markUnreadable(key, entityQuarantined(need.entity));
+    if (hasUnreadable(type, applied, state)) return data.markUnreadable(key, entityQuarantined(need.entity));
     data.addTail(key, above, applied);
   }
 
@@ -271,7 +281,7 @@ export class BatchLoader {
         stored.map(({ event }) => event),
         cached.state.seen,
       );
-      if (stored.length < eventsAheadMax && !hasUnreadable(types.get(type), applied))
+      if (stored.length < eventsAheadMax && !hasUnreadable(types.get(type), applied, cached.state))
         data.addTail(key, above, applied);
     }
   }

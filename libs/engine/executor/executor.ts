@@ -223,7 +223,8 @@ export class Executor {
     this.bufferUnapplied(commit);
     this.report(batch, own.length, received);
     const { unapplied } = commit;
-    return () => listener.committed(state, { own, received, unapplied, isStrongLogChanged });
+    const erased = commit.erasures?.map(({ entity }) => entity) ?? [];
+    return () => listener.committed(state, { own, received, unapplied, erased, isStrongLogChanged });
   }
 
   /** Keeps the events in memory that the commit stored and could not apply. */

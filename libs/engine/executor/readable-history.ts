@@ -1,13 +1,20 @@
 import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
+import { isErased } from '@atoll/core/entity/erasure.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 
 /** A field of an applied event is unknown after a custom policy that this release lacks has replaced its policy. */
-export function hasUnreadable(type: EntityType | undefined, applied: readonly Event[]): boolean {
+export function hasUnreadable(
+  type: EntityType | undefined,
+  applied: readonly Event[],
+  { erased }: EntityState,
+): boolean {
   return applied.some(
-    ({ isUnreadable, changes }) =>
-      isUnreadable === true || changes.some(({ field }) => !type?.fields.has(field)),
+    (event) =>
+      event.isUnreadable === true ||
+      (!isErased(event, erased?.by) && event.changes.some(({ field }) => !type?.fields.has(field))),
   );
 }
 
@@ -16,8 +23,13 @@ export function hasUnreadable(type: EntityType | undefined, applied: readonly Ev
  *
  * @throws OperatingError entity_quarantined
  */
-export function checkReadable(type: EntityType, entity: EntityRef, applied: readonly Event[]): void {
-  if (hasUnreadable(type, applied)) throw unreadable(entity);
+export function checkReadable(
+  type: EntityType,
+  entity: EntityRef,
+  applied: readonly Event[],
+  present: EntityState,
+): void {
+  if (hasUnreadable(type, applied, present)) throw unreadable(entity);
 }
 
 /** The same for the events in a base. @throws OperatingError entity_quarantined */

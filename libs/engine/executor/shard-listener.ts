@@ -1,4 +1,4 @@
-import type { StoredEvent } from '@atoll/core/events/event.js';
+import type { EntityRef, StoredEvent } from '@atoll/core/events/event.js';
 import type { ShardImage, UnappliedRow } from '../ports/event-log.js';
 import type { ShardState } from '../shard/shard-state.js';
 
@@ -10,6 +10,8 @@ export interface CommittedBatch {
   readonly received: readonly StoredEvent[];
   /** Events that are stored from now on, and not applied yet. */
   readonly unapplied: readonly UnappliedRow[];
+  /** Entities to which the batch applied an erasure. */
+  readonly erased: readonly EntityRef[];
   /** Whether the batch changed the epoch, or what is known to be decided, of the shard's strong log. */
   readonly isStrongLogChanged: boolean;
 }

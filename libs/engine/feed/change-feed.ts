@@ -44,7 +44,7 @@ const discardedRowsMax = 10_000;
  * The parts of an event that are needed to deliver it later. Many events may be unapplied for a long time, so
  * nothing else is kept.
  */
-export type PendingChange = Pick<Event, 'dependencies' | 'resolves' | 'time'> &
+export type PendingChange = Pick<Event, 'dependencies' | 'erasure' | 'resolves' | 'time'> &
   Pick<UndecidedEvent, 'dot' | 'entity' | 'epoch' | 'last'> & {
     readonly mutationId: string;
     readonly changedFields: readonly string[];
@@ -120,7 +120,8 @@ export class ChangeFeed {
       this.delivered.set(shard, new Map(vector));
       this.uncheckedStart.set(shard, vector);
     }
-    if (after !== undefined) this.checkNotExpired(await mapStorageErrors(() => this.context.log.lastDeleted()));
+    if (after !== undefined)
+      this.checkNotExpired(await mapStorageErrors(() => this.context.log.lastDeleted()));
     this.start.resolve(this.position());
     while (!this.stopped) {
       const hasDelivered = await this.deliverAll();
@@ -311,6 +312,7 @@ export class ChangeFeed {
       seen: after.seen,
       changedFields: event.changedFields,
       cause: after.value === undefined ? 'deleted' : change,
+      isErasure: event.erasure !== undefined,
       dot: formatDot(event.dot, shard),
       time: event.time,
     });
@@ -393,8 +395,13 @@ export function memoryOfSkipped(change: PendingChange): number {
 }
 
 export function pendingChange(event: Event): PendingChange {
-  const { time, changes, dependencies, resolves, mutation } = event;
+  const { time, changes, dependencies, erasure, resolves, mutation } = event;
   const changedFields = [...new Set(changes.map(({ field }) => field))].sort();
   const kept = { ...toUndecided(event), time, changedFields, mutationId: mutation.id };
-  return { ...kept, ...(dependencies && { dependencies }), ...(resolves && { resolves }) };
+  return {
+    ...kept,
+    ...(dependencies && { dependencies }),
+    ...(resolves && { resolves }),
+    ...(erasure !== undefined && { erasure }),
+  };
 }

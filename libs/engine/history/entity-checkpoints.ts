@@ -16,7 +16,8 @@ import {
   type Checkpoint,
   type CheckpointTarget,
 } from '@atoll/core/entity/checkpoint.js';
-import type { EntityState } from '@atoll/core/entity/entity-state.js';
+import { erasuresAfter, isErased } from '@atoll/core/entity/erasure.js';
+import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import {
@@ -255,16 +256,23 @@ export class EntityCheckpoints implements Checkpoints {
   ): Promise<PreparedConflicts | undefined> {
     const { types, hashing, clock, log } = this.context;
     const type = types.get(entity.type);
-    if (!type || pending.length === 0) return undefined;
+    const erasures = erasuresAfter(current.erased?.by, pending);
+    const withoutErased = (events: readonly Event[]): readonly Event[] =>
+      events.filter((event) => !isErased(event, erasures));
+    if (!type || withoutErased(pending).length === 0) return undefined;
+    // The batch that applies an erasure withdraws all earlier conflicts.
+    const hasErasure = pending.some(({ erasure }) => erasure !== undefined);
     // The batch may apply them in another order, so each counts as the last. Otherwise it could postpone them again, for ever.
     const seen = pending.reduce((vector, { dot }) => withDot(vector, dot), current.seen);
     const deletes = [
       ...current.deletes,
       ...pending.flatMap(({ kind, dot }) => (kind === 'delete' ? dot : [])),
     ];
-    if (!mayChangeConflicts(type, { ...current, seen, deletes }, pending)) return undefined;
+    if (!mayChangeConflicts(type, { ...current, seen, deletes }, withoutErased(pending))) return undefined;
     const shorten = (events: readonly Event[]): readonly Event[] =>
-      events.map((event) => withoutLongValues(type, event, { digest: (text) => hashing.sha256OfText(text) }));
+      withoutErased(events).map((event) =>
+        withoutLongValues(type, event, { digest: (text) => hashing.sha256OfText(text) }),
+      );
     const steps = findConflictsAgain({
       type,
       entity,
@@ -272,7 +280,7 @@ export class EntityCheckpoints implements Checkpoints {
       hashing,
       nowMillis: clock.wallMillis(),
       added: shorten(pending),
-      copies: current.copies,
+      copies: hasErasure ? emptyEntity.copies : current.copies,
       stable: this.parts.stable(shard),
     });
     const pages = (above: VersionVector): AsyncIterable<readonly Event[]> => this.pages(shard, entity, above);
@@ -288,7 +296,8 @@ export class EntityCheckpoints implements Checkpoints {
           compareWith.push(isShortEvent(event) ? await this.readEvent(shard, event.dot) : event);
         return { shard, through: current.seen, added, found, withdrawn, resolved, compareWith };
       }
-      answer = value && (await this.answer(value, { shard, entity, history }));
+      if (hasErasure && value?.kind === 'conflicts') answer = [];
+      else answer = value && (await this.answer(value, { shard, entity, history }));
       if (count % stepsMax === 0) await sleep(clock, 0);
     }
     return undefined;
@@ -353,6 +362,7 @@ export class EntityCheckpoints implements Checkpoints {
           type,
           entity,
           events.filter(({ dot }) => includes(target.current.seen, dot)),
+          target.current,
         );
         step = steps.next(events);
         await sleep(clock, 0);

@@ -16,7 +16,15 @@ import { checkReadable } from '../executor/readable-history.js';
 import { sleep } from '../ports/clock.js';
 import { memoryOfEvents } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { eventPages, eventsOf, firstPageEvents, fromBase, storedCheckpoint, type LoggedEntity, type ReadEvents } from './entity-events.js';
+import {
+  eventPages,
+  eventsOf,
+  firstPageEvents,
+  fromBase,
+  storedCheckpoint,
+  type LoggedEntity,
+  type ReadEvents,
+} from './entity-events.js';
 
 /**
  * The state of an entity after some of its events, as a region computes it that has only these. Starts from its base.
@@ -37,7 +45,7 @@ export function replayEntity(
   const read: ReadEvents = async (above, limit) => {
     const stored = await readStored(above, limit);
     const events = stored.filter((event) => includes(upTo, event.dot) && covers(upTo, event.context));
-    checkReadable(type, entity, events);
+    checkReadable(type, entity, events, present);
     return events;
   };
   const compute = async (base: Base): Promise<EntityState> => {
@@ -45,7 +53,11 @@ export function replayEntity(
     if (!covers(upTo, base.known)) throw historyDeleted(entity, base);
     const first = await read(base.state.seen, firstPageEvents);
     if (first.length < firstPageEvents) return rebuildFromLog(type, first, base.state);
-    const pageSize = eventsAtOnce(type, { state: present, events: first }, 2 * context.limits.checkpointEvents);
+    const pageSize = eventsAtOnce(
+      type,
+      { state: present, events: first },
+      2 * context.limits.checkpointEvents,
+    );
     const stored = usesCheckpoint ? await storedCheckpoint(context, logged, base) : base;
     const from = covers(upTo, stored.known) ? stored : base;
     const state = await inSteps(context, logged, { from, upTo, read, pageSize });
@@ -69,12 +81,23 @@ export function historyDeleted(entity: EntityRef, { untilMillis }: Base): Operat
 async function inSteps(
   context: RegionContext,
   { type, present }: LoggedEntity,
-  { from, upTo, read, pageSize }: { from: Checkpoint; upTo: VersionVector; read: ReadEvents; pageSize: number },
+  {
+    from,
+    upTo,
+    read,
+    pageSize,
+  }: { from: Checkpoint; upTo: VersionVector; read: ReadEvents; pageSize: number },
 ): Promise<EntityState | undefined> {
   const copies = new Map(
     [...present.copies].map(([key, dots]) => [key, dots.filter((dot) => includes(upTo, dot))]),
   );
-  const current = { ...emptyEntity, seen: upTo, copies };
+  const { erased } = present;
+  const current = {
+    ...emptyEntity,
+    seen: upTo,
+    copies,
+    ...(erased && covers(upTo, erased.by) && { erased }),
+  };
   const steps = advanceCheckpoint(type, from, { upTo, current, pending: [] }, pageSize);
   let last = emptyVector;
   let step = steps.next();

@@ -1,6 +1,6 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
+import type { EntityRef, Event, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
@@ -167,6 +167,8 @@ export interface ShardCommit {
   readonly discarded: readonly DiscardedRow[];
   /** Records of commands whose events were discarded; the commands may be executed again. */
   readonly discardedMutations: readonly MutationRow[];
+  /** The erasures that the batch applies. Absent: none. */
+  readonly erasures?: readonly Event[];
 }
 
 /** Committed state of a shard, as its new owner loads it. */

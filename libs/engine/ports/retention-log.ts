@@ -1,6 +1,6 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, Event } from '@atoll/core/events/event.js';
 
 /** A write with it has no effect if the shard has another owner, or a start of the database server is not checked yet. */
 export interface OwnedShard {
@@ -49,10 +49,21 @@ export interface StreamPart {
   readonly to: number;
 }
 
+/** The audit entry of an applied erasure (PROTOCOL §17). It stays for ever. Times are milliseconds since 1970. */
+export interface ErasureRow {
+  readonly event: Event;
+  readonly appliedMillis: number;
+  /** When the erased events were deleted; `null` while they are stored. */
+  readonly completedMillis: number | null;
+}
+
 /** The part of `EventLog` that deletes old events. Methods throw `LogUnavailable`. */
 export interface RetentionLog {
   /** As `EventLog.states`, for bases. `undefined` for an entity that has all its events. */
-  bases(entities: readonly EntityRef[], bytesMaxEach: number): Promise<readonly (string | null | undefined)[]>;
+  bases(
+    entities: readonly EntityRef[],
+    bytesMaxEach: number,
+  ): Promise<readonly (string | null | undefined)[]>;
   /**
    * Stores bases of different entities. With each it deletes its events, the conflicts that they resolved, and a checkpoint that is not
    * ahead of it, and raises the last deleted numbers. A change has no effect if the stored base is neither the earlier nor the new one.
@@ -81,6 +92,12 @@ export interface RetentionLog {
   /** By type: the events that retention has passed. Progress that is too low only causes events to be read again. */
   retentionProgress(shard: number): Promise<ReadonlyMap<string, VersionVector>>;
   saveRetentionProgress(owner: OwnedShard, type: string, passed: VersionVector): Promise<void>;
+
+  /** The erasures of an entity, ordered by actor and sequence number. */
+  erasuresOf(entity: EntityRef): Promise<readonly ErasureRow[]>;
+  /** The next erasures of a stream that are not completed, in order. */
+  openErasures(part: StreamPart, limit: number): Promise<readonly ErasureRow[]>;
+  completeErasure(owner: OwnedShard, dot: Dot): Promise<void>;
 }
 
 /** Above this vector, the streams of the rows have no gaps. @param rows of one shard */

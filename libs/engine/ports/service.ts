@@ -28,6 +28,7 @@ import type { RepairRequest, RepairResult, VerificationRequest, VerificationResu
 import type { DeploymentProblem } from './deployment-problems.js';
 import type { IndexProgress } from './entity-indexes.js';
 import type { ChangedPage, ChangedQuery, Moment } from './past.js';
+import type { ErasureRow } from './retention-log.js';
 import type { UnfinishedOperation } from './unfinished-operation.js';
 
 /** `{ field, op, … }` as the client sent it. The API server has checked its size, not its meaning. */
@@ -43,7 +44,8 @@ export type Precondition = readonly VersionVector[] | 'exists' | 'absent';
 /** A change of one entity. */
 export interface CommandPart {
   readonly entity: EntityRef;
-  readonly kind: 'update' | 'delete';
+  /** `erase`: a delete that also takes the effect from concurrent changes, and ends the history (PROTOCOL §17). */
+  readonly kind: 'update' | 'delete' | 'erase';
   readonly operations: readonly FieldOperation[];
   /**
    * The version that the client had read, from an ETag. A write to a multi-value field replaces only siblings
@@ -201,6 +203,8 @@ export interface ReadOutcome {
   readonly seen: VersionVector;
   /** The states of the fields that have changes. Absent for strong reads and reads of the past. */
   readonly fields?: ReadonlyMap<string, unknown>;
+  /** The last erasure of each actor. Absent if there is none, and for strong reads and reads of the past. */
+  readonly erasures?: VersionVector | undefined;
   /** What the client knows after this read. */
   readonly after: SessionCursors;
   /** Session token that covers `after`. */
@@ -250,6 +254,11 @@ export interface WriteStatus {
   readonly note?: string;
 }
 
+export interface ErasureStatus extends ErasureRow {
+  /** Whether a present key of the event's region has signed it. */
+  readonly isSigned: boolean;
+}
+
 export interface RunningFeed {
   stop(): void;
   /** Resolves with the position from which the feed delivers, before the first notice; rejects if the feed cannot start. */
@@ -268,6 +277,8 @@ export interface ChangeNotice {
   /** Names of the fields that the event changed, sorted; empty for a delete. `value` may also contain later changes. */
   readonly changedFields: readonly string[];
   readonly cause: 'local' | 'remote' | 'resolved' | 'deleted';
+  /** True if the event is an erasure. */
+  readonly isErasure: boolean;
   readonly dot: string;
   readonly time: HybridTimestamp;
 }
@@ -564,6 +575,8 @@ export interface RegionService {
   changedEntities(query: ChangedQuery, options: CallOptions): Promise<ChangedPage>;
   /** Stored events of an entity, the newest first. */
   history(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]>;
+  /** The erasures of an entity that this region has applied. */
+  erasures(entity: EntityRef): Promise<readonly ErasureStatus[]>;
   /** Conflicts, the newest first. */
   conflicts(query: ConflictQuery): Promise<readonly ConflictRow[]>;
   /** As `EventLog.countConflicts`. */

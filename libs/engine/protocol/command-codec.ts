@@ -82,7 +82,7 @@ const precondition = custom<Precondition>('a precondition', {
 
 const part = {
   entity: object(entityFields),
-  kind: oneOf('update', 'delete'),
+  kind: oneOf('update', 'delete', 'erase'),
   operations: list(operation, operationsMax),
   observed: optional(vector),
   ifMatch: optional(precondition),

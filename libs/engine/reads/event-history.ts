@@ -3,10 +3,18 @@ import { includes } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { isSuperseded, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { erasureStatement, isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { ArrivalPage, ConflictRow, EventLog, MutationRow, UnappliedRow } from '../ports/event-log.js';
-import type { HistoryEntry, WriteState, WriteStatus } from '../ports/service.js';
+import type {
+  ArrivalPage,
+  ArrivedEvent,
+  ConflictRow,
+  EventLog,
+  MutationRow,
+  UnappliedRow,
+} from '../ports/event-log.js';
+import type { ErasureStatus, HistoryEntry, WriteState, WriteStatus } from '../ports/service.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 import { removedValue } from './removed-value.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -33,7 +41,7 @@ export class EventHistory {
   async ofEntity(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]> {
     typeNamed(entity.type, this.context.userTypes);
     const shard = this.parts.entities.shardOf(entity);
-    const stored = await this.context.log.entityHistory(entity, shard, page);
+    const stored = await this.withoutErased(entity, shard, page);
     const unapplied = await this.unapplied(entity, shard);
     const state = await this.parts.entities.stateOf(entity);
     const doubtful = stored.filter(
@@ -53,6 +61,46 @@ export class EventHistory {
         bytes: bytes.length,
         state: entryState,
         ...(unappliedRow?.reason !== undefined && { reason: unappliedRow.reason }),
+      };
+    });
+  }
+
+  /** A page of the events that are not erased, and of the erasures. Only the last page is not full. */
+  private async withoutErased(
+    entity: EntityRef,
+    shard: number,
+    page: ArrivalPage,
+  ): Promise<readonly ArrivedEvent[]> {
+    const { limit, bytesMax = Infinity } = page;
+    const shown: ArrivedEvent[] = [];
+    let bytes = 0;
+    for (let next = page; ;) {
+      const stored = await this.context.log.entityHistory(entity, shard, next);
+      const { erased } = await this.parts.entities.stateOf(entity);
+      if (!erased) return stored;
+      for (const one of stored) {
+        if (one.event.erasure === undefined && isErased(one.event, erased.by)) continue;
+        shown.push(one);
+        bytes += one.bytes.length;
+        if (shown.length === limit || bytes >= bytesMax) return shown;
+      }
+      const before = stored.at(-1)?.arrival;
+      if (before === undefined) return shown;
+      next = { ...page, before };
+    }
+  }
+
+  /** @throws OperatingError unknown_type */
+  async erasures(entity: EntityRef): Promise<readonly ErasureStatus[]> {
+    const { auth, hashing, log, userTypes } = this.context;
+    typeNamed(entity.type, userTypes);
+    return (await log.erasuresOf(entity)).map((row) => {
+      const { dot, erasure = '' } = row.event;
+      const signature = hashing.fromBase64Url(erasure);
+      const statement = hashing.utf8(erasureStatement(row.event));
+      return {
+        ...row,
+        isSigned: signature !== undefined && auth.verify(regionOf(dot.actor), statement, signature),
       };
     });
   }
@@ -96,7 +144,9 @@ export class EventHistory {
     );
     const canonical = copies.find((copy) => copy.state !== 'duplicate') ?? copies[0];
     const state = canonical?.state ?? 'stored';
-    const note = (await this.storedEvent(first.dot, first.shard))?.note;
+    const event = await this.storedEvent(first.dot, first.shard);
+    const isHidden = event?.erasure === undefined && event && isErased(event, entityState.erased?.by);
+    const note = isHidden ? undefined : event?.note;
     return {
       mutationId,
       state,

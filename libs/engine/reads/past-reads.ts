@@ -2,6 +2,7 @@ import { formatDot, sameDot } from '@atoll/core/clocks/dot.js';
 import {
   covers,
   includes,
+  emptyVector,
   intersection,
   union,
   withoutDots,
@@ -57,7 +58,9 @@ export class PastReads {
     const type = typeNamed(entity.type, userTypes);
     const shard = entities.shardOf(entity);
     const logged = { type, entity, shard, present: await entities.stateOf(entity), deadlineMillis };
-    const state = await this.stateAfter(logged, await this.eventsUntil(logged, moment));
+    // Before an erasure, the entity reads as it does directly after it.
+    const upTo = union(await this.eventsUntil(logged, moment), logged.present.erased?.events ?? emptyVector);
+    const state = await this.stateAfter(logged, upTo);
     const value = entities.valueOf(type, state, shard);
     return {
       entity,
@@ -83,7 +86,8 @@ export class PastReads {
     let bytes = 0;
     for await (const { entity, shard, state } of this.states(query)) {
       const present = decodeStoredState(type, entity, state);
-      const start = await cut.of(shard, present.seen);
+      // No period begins before an erasure.
+      const start = union(await cut.of(shard, present.seen), present.erased?.events ?? emptyVector);
       const logged = { type, entity, shard, present, deadlineMillis };
       const changed = covers(start, present.seen) ? undefined : await this.describe(logged, period, start);
       if (changed) {
@@ -104,14 +108,21 @@ export class PastReads {
   private async eventsUntil(logged: LoggedEntity, moment: Moment): Promise<VersionVector> {
     const { context } = this;
     const { entity, shard, present } = logged;
-    if ('before' in moment) return fromBase(context, logged, (base) => this.contextOf(logged, moment.before, base));
+    if ('before' in moment)
+      return fromBase(context, logged, (base) => this.contextOf(logged, moment.before, base));
     const cut = await new TimeCut(context.log, this.parts.cursors, moment.atMillis).of(shard, present.seen);
     if (covers(cut, present.seen)) return cut;
-    return fromBase(context, logged, async (base) => withBase(entity, base, { cut, millis: moment.atMillis }));
+    return fromBase(context, logged, async (base) =>
+      withBase(entity, base, { cut, millis: moment.atMillis }),
+    );
   }
 
   /** What the region of an event had applied when it created the event. @throws OperatingError event_not_found, history_deleted */
-  private async contextOf(logged: LoggedEntity, { dot, shard }: ShardDot, base: Base): Promise<VersionVector> {
+  private async contextOf(
+    logged: LoggedEntity,
+    { dot, shard }: ShardDot,
+    base: Base,
+  ): Promise<VersionVector> {
     const { entity, present } = logged;
     const isApplied = shard === logged.shard && includes(present.seen, dot);
     if (isApplied && includes(base.state.seen, dot)) throw historyDeleted(entity, base);

@@ -76,6 +76,10 @@ export class ReadResult implements ReadOutcome {
     return this.read.state.fields;
   }
 
+  get erasures(): VersionVector | undefined {
+    return this.read.state.erased?.by;
+  }
+
   get after(): SessionCursors {
     return sessionAfter(this.read);
   }

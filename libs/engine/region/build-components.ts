@@ -120,7 +120,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     lostCommits,
     requests,
   });
-  const retention = buildRetention(context, { owned, declarations, replication });
+  const retention = buildRetention(context, { owned, declarations, replication, ownCommands });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const queries = buildQueries(context, { antiEntropy, reads });
   const verification = buildVerification(context, { owned, memory, history, replication, lifecycle: lifecycle.region, requests });
@@ -255,6 +255,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     consensus.runnable,
     lifecycle.runnable,
     escrow.runnable,
+    // Its deletes may wait for leaders.
+    retention.expiry,
     verification.runnable,
     // Events of other regions create work for all of the above.
     replication.consuming,

@@ -38,6 +38,7 @@ import type {
   CallOptions,
   ChangeNotice,
   Command,
+  ErasureStatus,
   Fork,
   HistoryEntry,
   LocalStatus,
@@ -247,6 +248,10 @@ export class RegionProcess implements RegionService {
 
   history(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]> {
     return mapStorageErrors(() => this.components.eventHistory.ofEntity(entity, page));
+  }
+
+  erasures(entity: EntityRef): Promise<readonly ErasureStatus[]> {
+    return mapStorageErrors(() => this.components.eventHistory.erasures(entity));
   }
 
   conflicts(query: ConflictQuery): Promise<readonly ConflictRow[]> {

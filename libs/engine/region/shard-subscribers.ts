@@ -73,11 +73,16 @@ export class ShardSubscribers implements ShardListener {
     this.context.progress.notify();
   }
 
-  committed(state: ShardState, { own, received, unapplied, isStrongLogChanged }: CommittedBatch): void {
+  committed(
+    state: ShardState,
+    { own, received, unapplied, erased, isStrongLogChanged }: CommittedBatch,
+  ): void {
     this.parts.publisher.committed(state, own);
     this.parts.followedEvents.committed(state.shard, [...own, ...received]);
     this.parts.dependencies.committed(state, unapplied);
     this.parts.dependencies.received(state, received);
+    // Their quarantined events are erased too, and can be applied now.
+    for (const entity of erased) this.parts.workQueue.replay(state.shard, entity);
     this.parts.expiry.committed(own);
     this.parts.transfers.received(state.shard, received);
     for (const ack of acksOf(state.shard, received)) this.context.peers.sendAck(regionOf(ack.actor), ack);

@@ -1,9 +1,10 @@
 import { formatDot } from '@atoll/core/clocks/dot.js';
-import { covers, includes, intersection, withDot } from '@atoll/core/clocks/version-vector.js';
+import { covers, includes, intersection, union, withDot } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { advanceCheckpoint } from '@atoll/core/entity/checkpoint.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { isErased } from '@atoll/core/entity/erasure.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
@@ -106,17 +107,19 @@ export class EntityBases {
     const current = { ...present, seen: intersection(present.seen, next) };
     const steps = advanceCheckpoint(type, before, { upTo, current, pending: [] }, firstPageEvents);
     let { known, untilMillis } = before;
+    // The base lacks the changes that these have erased, also if they are later than `next`.
+    if (present.erased) known = union(known, present.erased.by);
     let step = steps.next();
     while (!step.done) {
       const page = await this.readPage(state.shard, stored, step.value);
       const events = page.filter(({ dot, context }) => includes(next, dot) && covers(next, context));
-      checkReadable(type, entity, events);
-      const obstacle = await this.requireFinal(state, type, events);
+      checkReadable(type, entity, events, present);
+      // No policy reads an erased event, and its timestamp may be far ahead.
+      const counted = events.filter((event) => event.erasure !== undefined || !isErased(event, present.erased?.by));
+      const obstacle = await this.requireFinal(state, type, counted);
       if (obstacle) return obstacle;
-      for (const { dot, time } of events) {
-        known = withDot(known, dot);
-        untilMillis = Math.max(untilMillis, time.wallMillis);
-      }
+      for (const { dot } of events) known = withDot(known, dot);
+      for (const { time } of counted) untilMillis = Math.max(untilMillis, time.wallMillis);
       step = steps.next(events);
       if (!step.done) await sleep(this.context.clock, 0);
     }

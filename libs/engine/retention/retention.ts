@@ -10,6 +10,7 @@ import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 import type { EntityBases } from './entity-bases.js';
+import type { Erasures } from './erasures.js';
 import { reportHolds, type Hold } from './held-log.js';
 import { ownerOf, type BaseTarget, type Marks } from './marks.js';
 
@@ -18,6 +19,7 @@ export interface RetentionParts {
   readonly peerTracker: Pick<PeerTracker, 'isReporting'>;
   readonly marks: Marks;
   readonly bases: EntityBases;
+  readonly erasures: Erasures;
 }
 
 /** Events of a stream that one step passes. */
@@ -29,7 +31,7 @@ const stepsMax = 200;
 /** Makes the marks of the owned shards, and deletes the events that are older than the `historyDays` of their type (PROTOCOL §16). */
 export class Retention {
   private readonly rounds: Interval;
-  /** As `shard type`: what had an obstacle in the last round. One round is normal, while the regions confirm a policy. */
+  /** As `shard type`, or `shard` for erasures: what had an obstacle in the last round. One round is normal, while the regions confirm a policy. */
   private hindered: ReadonlySet<string> = new Set();
 
   constructor(
@@ -65,7 +67,10 @@ export class Retention {
       if (this.rounds.isStopping) return;
       if (!state?.actors.isJoined) continue;
       const late = await marks.advance(state);
-      if (types.length === 0) continue;
+      const obstacle = await this.parts.erasures.completeDue(state);
+      if (obstacle) hindered.add(`${shard}`);
+      if (obstacle && this.hindered.has(`${shard}`)) holds.push({ ...obstacle, events: 1 });
+      if (types.length === 0 && !(late && (await this.parts.erasures.hasOpen(state)))) continue;
       if (late) holds.push(this.holdOf(state, late));
       const progress = await this.context.log.retentionProgress(shard);
       for (const type of types) {

@@ -1,4 +1,4 @@
-import { encodeVersion } from '@atoll/api/etag.js';
+import { decodeVersion, encodeVersion } from '@atoll/api/etag.js';
 import type { EntityRef, ListedEntity, Seen } from '@atoll/api/types.js';
 import { AtollError } from '@atoll/client';
 import {
@@ -89,12 +89,14 @@ export class EntitySync {
     if (fields === undefined && attempt.doubtfulCount === 0) return { denied: noReadAccess };
 
     const before = await this.read(attempt);
+    if (isErasedSince(after, before)) return { erased: true };
     // `after`
     const isBehind = !covers(before.seen, after);
     const outcomes = isBehind ? [] : await this.executeAll(attempt);
     // `tries`: the page would conclude that the changes without an outcome are not stored.
     if (outcomes.length < attempt.doubtfulCount) throw unavailable();
     const read = outcomes.length === 0 ? before : await this.read(attempt);
+    if (isErasedSince(after, read)) return { erased: true };
     return { outcomes, isBehind, ...resultOf(read), session: attempt.session ?? '', fields: attempt.fields };
   }
 
@@ -184,6 +186,12 @@ export class EntitySync {
 
 function covers(seen: Seen, other: Seen): boolean {
   return Object.entries(other).every(([actor, seq]) => (seen[actor] ?? 0) >= seq);
+}
+
+/** A page without a version has read nothing. */
+function isErasedSince(after: Seen, { erasedAt }: ListedEntity): boolean {
+  if (erasedAt === undefined || Object.keys(after).length === 0) return false;
+  return !covers(after, Object.fromEntries(decodeVersion(erasedAt) ?? []));
 }
 
 function isTextUpdate({ kind, operations }: SyncChange, fields: FieldDescriptions): boolean {

@@ -9,6 +9,7 @@ import {
   type TabMessage,
   type WatchRequest,
 } from '@atoll/client/internal';
+import { createRegionClient, eraseEntity } from '@atoll/client/admin';
 import { connectLive, type LiveState, type Subscribable } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
 import type { LiveRules } from '@atoll/nestjs';
@@ -560,5 +561,24 @@ describe('a list', () => {
     keep(list);
     await reach(list, 'denied');
     expect(list.current()).toMatchObject({ rows: [], reason: 'Not yours.' });
+  });
+});
+
+describe('an erased entity', () => {
+  it('leaves a page that was offline, whose changes are not stored', async () => {
+    await items().create('erased', [set('list', 'Maria')]);
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('erased');
+    item.change([set('list', 'Maria Lindqvist')]);
+    const us = createRegionClient({ region: 'us', url: doors.us.url });
+    onTestFinished(() => us.close());
+    await eraseEntity(us, { type: 'item', id: 'erased', reason: 'test', dryRun: false });
+    browser.setOnline(true);
+    await expect.poll(() => item.current()).toMatchObject({ state: 'fresh', value: null, pending: 0 });
+    expect(await stored('erased')).toBeNull();
+    let kept = '';
+    await browser.alter('erased', (record) => ((kept = JSON.stringify(record)), {}));
+    expect(kept).toContain('erased');
+    expect(kept).not.toContain('Maria');
   });
 });

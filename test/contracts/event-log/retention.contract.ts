@@ -17,7 +17,15 @@ async function withEvents(log: EventLog) {
   const owner = { shard: 0, ownerEpoch: (await log.loadShard(0)).fence.ownerEpoch };
   const upTo = new Map([[actor, 3]]);
   const entity = cart('1');
-  const change: BaseChange = { entity, base: '"ä"', events: 2, eventsBefore: 0, upTo, kept: [], untilMillis: 7 };
+  const change: BaseChange = {
+    entity,
+    base: '"ä"',
+    events: 2,
+    eventsBefore: 0,
+    upTo,
+    kept: [],
+    untilMillis: 7,
+  };
   const range = { shard: 0, actor, from: 1, limit: 10, bytesMax: 1e9 };
   const stored = async () => (await log.range(range)).map(({ event }) => event.dot.seq);
   return { actor, writer, owner, change, range, stored };
@@ -34,11 +42,30 @@ export function retentionContract(opened: Opened): void {
     expect(await log.bases([cart('2'), cart('1')], Infinity)).toEqual([undefined, '"ä"']);
     expect(await log.bases([cart('1')], 1)).toEqual([null]);
     expect(await log.checkpoint(cart('1'))).toBeUndefined();
-    expect(await log.lastDeleted()).toEqual([{ shard: 0, type: 'cart', dot: { actor, seq: 3 }, untilMillis: 7 }]);
+    expect(await log.lastDeleted()).toEqual([
+      { shard: 0, type: 'cart', dot: { actor, seq: 3 }, untilMillis: 7 },
+    ]);
     expect(await log.lastDeleted(1)).toEqual([]);
     expect(await log.rangeBytes(range)).toHaveLength(0);
     expect(await log.rangeBytes({ ...range, from: 2 })).toHaveLength(1);
     expect(await log.entitiesIn({ shard: 0, actor, from: 1, to: 4 }, 'cart')).toEqual(['2']);
+  });
+
+  test('keeps the audit entry of an erasure, which only the owner completes', async () => {
+    const { log } = opened();
+    const { actor, writer, owner } = await withEvents(log);
+    const dot = { actor, seq: 6 };
+    const { event: change } = storedEvent({ dot, entity: cart('1') });
+    const event = { ...change, kind: 'delete', changes: [], erasure: 'signature', note: 'ä' } as const;
+    await writer.write({ erasures: [event] });
+    const part = { shard: 0, actor, from: 1, to: 6 };
+    await log.completeErasure({ ...owner, ownerEpoch: owner.ownerEpoch + 1 }, dot);
+    expect(await log.openErasures(part, 9)).toMatchObject([{ event, completedMillis: null }]);
+    expect(await log.openErasures({ ...part, to: 5 }, 9)).toEqual([]);
+    await log.completeErasure(owner, dot);
+    expect(await log.openErasures(part, 9)).toEqual([]);
+    expect(await log.erasuresOf(cart('1'))).toMatchObject([{ event, completedMillis: expect.any(Number) }]);
+    expect(await log.erasuresOf(cart('2'))).toEqual([]);
   });
 
   test('leaves kept events until a later base, and a checkpoint that is ahead', async () => {

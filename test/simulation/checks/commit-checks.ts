@@ -194,11 +194,18 @@ export function replayPast(
   if (!type || events.length === 0) return undefined;
   const atMillis = draw(events.map(({ time }) => time.wallMillis));
   const later = events.filter(({ time }) => time.wallMillis > atMillis);
+  const left = withoutErased(events);
   const earlier = events.filter(
-    (event) => !later.some((one) => one === event || includes(event.context, one.dot)),
+    (event) => !left.includes(event) || !later.some((one) => one === event || includes(event.context, one.dot)),
   );
   const reader = { actor: database.identity.actor, isStable: () => true };
   return { atMillis, value: entityValue(type, rebuildFromLog(type, earlier), reader) };
+}
+
+/** The events that had seen every erasure (PROTOCOL §17). */
+function withoutErased(events: readonly Event[]): readonly Event[] {
+  const erasures = events.filter(({ erasure }) => erasure !== undefined);
+  return events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
 }
 
 function replay(database: MemoryDatabase) {
@@ -215,9 +222,9 @@ function replay(database: MemoryDatabase) {
       if (!entity || !type) continue;
       entities.set(key, {
         events,
-        value: canonicalText(entityValue(type, rebuildFromLog(type, events)) ?? null),
+        value: canonicalText(entityValue(type, rebuildFromLog(type, withoutErased(events))) ?? null),
       });
-      for (const { field, low, high, resolvedBy: by } of conflictsByDefinition(type, events)) {
+      for (const { field, low, high, resolvedBy: by } of conflictsByDefinition(type, withoutErased(events))) {
         const text = conflictKeyText({ entity, field, low, high }, shard);
         conflicts.add(conflictText(testHashing.sha256Hex(testHashing.utf8(text)).slice(0, 32), by));
       }

@@ -6,7 +6,7 @@ import { entityKey } from '@atoll/core/events/event.js';
 import type { ConflictRow, DiscardedRow } from '@atoll/engine/ports/event-log.js';
 import { lastDeletedVector } from '@atoll/engine/ports/retention-log.js';
 import { findSeq, type EventRecord, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { check } from './commit-checks.js';
+import { check, storedEntities } from './commit-checks.js';
 
 interface Deleted {
   readonly shard: number;
@@ -57,6 +57,9 @@ export class DeletedEvents {
     }
     for (const [id, conflict] of this.conflicts.get(database.identity.region) ?? []) {
       check(resolvedBy(conflict.resolutions) !== null, `§16: the open conflict ${id} was deleted`);
+      // A later erasure would have withdrawn it.
+      const { state } = storedEntities(whole).find(({ entity }) => entityKey(entity) === entityKey(conflict.entity))!;
+      if (state.erased && includes(state.erased.events, conflict.low)) continue;
       if (!whole.conflicts.has(id)) whole.conflicts.set(id, conflict);
     }
     return whole;

@@ -10,7 +10,7 @@ import type { MutationRow } from '@atoll/engine/ports/event-log.js';
 import type { Command, CommandPart, FieldOperation, WriteOutcome } from '@atoll/engine/ports/service.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { accounts, visitsField } from '../world/entity-types.js';
-import { check, storedEntities } from './commit-checks.js';
+import { check, readEvent, storedEntities } from './commit-checks.js';
 import type { Observer } from './observer.js';
 
 /** A command, and what its client knows of it. */
@@ -222,8 +222,10 @@ export class HistoryChecks {
   }
 
   private wasDeleted(entity: EntityRef): boolean {
+    const events = this.database.shards.flatMap(({ histories }) => histories.get(entityKey(entity)) ?? []);
+    if (events.some(({ bytes }) => readEvent(bytes).note === 'expired')) return true;
     return this.history.commands.some(
-      ({ command }) => command.kind === 'delete' && entityKey(command.entity) === entityKey(entity),
+      ({ command }) => command.kind !== 'update' && entityKey(command.entity) === entityKey(entity),
     );
   }
 }

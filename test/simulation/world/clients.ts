@@ -92,6 +92,10 @@ export class Client {
     // The other entities are never deleted, so their counters have an exact value.
     if (swarm.has('deletes') && entity.id === 'b' && random.chance(0.15))
       return this.submit({ entity, kind: 'delete', operations: [] });
+    if (swarm.has('erasures') && entity.id === 'b' && random.chance(0.08)) {
+      world.tally('erasure');
+      return this.submit({ entity, kind: 'erase', operations: [] });
+    }
     const operations = drawOperations(
       { type: entity.type, release: world.releaseOf(this.region) },
       random,

@@ -160,6 +160,9 @@ export class SimLog implements EventLog {
   readonly entitiesIn: EventLog['entitiesIn'] = (...args) => this.call(() => this.inner.entitiesIn(...args));
   readonly retentionProgress: EventLog['retentionProgress'] = (...args) => this.call(() => this.inner.retentionProgress(...args));
   readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) => this.call(() => this.inner.saveRetentionProgress(...args));
+  readonly erasuresOf: EventLog['erasuresOf'] = (...args) => this.call(() => this.inner.erasuresOf(...args));
+  readonly openErasures: EventLog['openErasures'] = (...args) => this.afterDeletions(() => this.inner.openErasures(...args));
+  readonly completeErasure: EventLog['completeErasure'] = (...args) => this.call(() => this.inner.completeErasure(...args));
   readonly checkWritable: EventLog['checkWritable'] = () => this.call(() => this.inner.checkWritable());
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
 

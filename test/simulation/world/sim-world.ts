@@ -41,9 +41,9 @@ const simTiming: Timing = {
 /** The shortest history has 5 marks, which follow each other as soon as they are stable. */
 const retentionTiming: Timing = { ...simTiming, retentionCheckMillis: 50, markMillis: 70, historyDayMillis: 50 };
 
-function withHistoryDays(types: EntityTypes): EntityTypes {
+function withHistoryDays(types: EntityTypes, { expires }: Shape): EntityTypes {
   // Types with different histories leave gaps in a stream.
-  return new Map([...types].map(([name, type], index) => [name, { ...type, historyDays: index % 3 === 2 ? 14 : 7 }]));
+  return new Map([...types].map(([name, type], index) => [name, { ...type, historyDays: index % 3 === 2 ? 14 : 7, ...(expires && type.consistency === 'eventual' && { expires }) }]));
 }
 
 /** Longest time until a crashed process is restarted. */
@@ -262,7 +262,7 @@ export class SimWorld {
     site.release =
       [site.release, ...releases].find((one) => database.memory.canRead(typesOfRelease[one])) ?? site.release;
     const declared = typesOfRelease[site.release];
-    const types = this.shape.deletesEvents ? withHistoryDays(declared) : declared;
+    const types = this.shape.deletesEvents ? withHistoryDays(declared, this.shape) : declared;
     database.memory.declareTypes(types);
     this.processCount += 1;
     const id = `${slot}.${this.processCount}`;

@@ -34,6 +34,8 @@ const featureShares = {
   twin: 0.3,
   // Events are deleted after a few marks.
   retention: 0.4,
+  erasures: 0.6,
+  expiry: 0.3,
 } as const;
 
 /** Few of these share a run: with two regions down, most steps of an operator are refused. */
@@ -53,6 +55,8 @@ export interface Shape {
   readonly isFirstStart?: boolean;
   /** All types have `historyDays`. */
   readonly deletesEvents?: boolean;
+  /** With `deletesEvents`: the eventual types have `expires`. */
+  readonly expires?: boolean;
 }
 
 /**
@@ -87,7 +91,10 @@ export function drawSwarm(random: SeededRandom): Swarm {
     .filter((feature) => feature !== 'twin' || !isRestored)
     // After a disaster, the operator may start a region with an empty database, which fetching cannot fill.
     .filter((feature) => feature !== 'retention' || disasters.length === 0);
-  const has = (feature: Feature): boolean => drawn.includes(feature);
+  // Erasures and expiry need marks. The checks of screens know neither.
+  const hasMarks = drawn.includes('retention') && !drawn.includes('pages');
+  const kept = drawn.filter((feature) => hasMarks || (feature !== 'erasures' && feature !== 'expiry'));
+  const has = (feature: Feature): boolean => kept.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
   const types = [
     ...Array.from({ length: random.between(1, 3) }, () => random.pick(mergedTypes)),
@@ -112,7 +119,8 @@ export function drawSwarm(random: SeededRandom): Swarm {
     driftPart: has('leases') && random.chance(0.5) ? 0.25 : 0,
     isFirstStart: random.chance(0.2) || has('twin'),
     deletesEvents: has('retention'),
-    features: drawn,
+    expires: has('expiry'),
+    features: kept,
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],
     repeatChance: random.pick([0.05, 0.2, 0.5]),

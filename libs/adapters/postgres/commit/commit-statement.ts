@@ -48,6 +48,7 @@ function hasRareRows(commit: ShardCommit): boolean {
     commit.withdrawnConflicts.length > 0 ||
     commit.resolvedConflicts.length > 0 ||
     commit.promised !== undefined ||
+    commit.erasures !== undefined ||
     commit.discarded.length > 0 ||
     commit.discardedMutations.length > 0
   );

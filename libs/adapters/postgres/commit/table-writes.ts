@@ -1,4 +1,5 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
 import { encodeResolutions, resolvedBy, type Resolutions } from '@atoll/core/conflicts/resolutions.js';
 import {
@@ -419,6 +420,29 @@ const discardedMutations: TableWrite = {
   },
 };
 
+const erasures: TableWrite = {
+  name: 'erasures',
+  isRare: true,
+  columns: [
+    ['shard', 'int2'],
+    ['actor', 'text'],
+    ['seq', 'int8'],
+    ['entity_type', 'text'],
+    ['entity_id', 'text'],
+    ['event', 'utf8'],
+  ],
+  sql: (rows) => `
+    insert into atoll.erasure (shard, actor, seq, entity_type, entity_id, event)
+    select new.shard, new.actor, new.seq, new.entity_type, new.entity_id, new.event
+    from ${rows} where ${isFenceHeld}`,
+  addRows: (commit, _idOf, push) => {
+    for (const event of commit.erasures ?? []) {
+      const { dot, entity } = event;
+      push(commit.shard, dot.actor, dot.seq, entity.type, entity.id, encodeEvent(event));
+    }
+  },
+};
+
 /** All writes except the fence. No two of them touch the same row, which `assertCommitRules` checks. */
 export const tableWrites: readonly TableWrite[] = [
   events,
@@ -433,6 +457,7 @@ export const tableWrites: readonly TableWrite[] = [
   resolvedConflicts,
   discardedEvents,
   discardedMutations,
+  erasures,
 ];
 
 function dotCells(dot: Dot | null, idOf: ActorIds): readonly [number, number] | readonly [null, null] {

@@ -1,0 +1,69 @@
+import { compareDots } from '../clocks/dot.js';
+import {
+  covers,
+  emptyVector,
+  includes,
+  union,
+  withDot,
+  type VersionVector,
+} from '../clocks/version-vector.js';
+import { canonicalText } from '../encoding/canonical-json.js';
+import type { Event } from '../events/event.js';
+import type { EntityState } from './entity-state.js';
+
+/** What the erasures of an entity have erased (PROTOCOL §17). */
+export interface Erased {
+  /** The last erasure of each actor. */
+  readonly by: VersionVector;
+  /** The applied events that had not seen all of these, which includes the erasures. */
+  readonly events: VersionVector;
+}
+
+/** The last erasure of each actor, after further events. */
+export function erasuresAfter(before: VersionVector | undefined, events: readonly Event[]): VersionVector {
+  let erasures = before ?? emptyVector;
+  for (const { erasure, dot } of events) if (erasure !== undefined) erasures = withDot(erasures, dot);
+  return erasures;
+}
+
+/** Whether the event has no effect, because it had not seen one of the erasures. Its changes are then never read. */
+export function isErased({ context }: Pick<Event, 'context'>, erasures: VersionVector | undefined): boolean {
+  return erasures !== undefined && !covers(context, erasures);
+}
+
+/**
+ * Applies the erasures among the events, and the events that are erased. These count in the version, and in nothing else.
+ *
+ * @param events each once
+ * @param through as for `rebuildFromLog`: a later erasure takes effect, but is not counted
+ */
+export function applyErased(
+  start: EntityState,
+  events: readonly Event[],
+  through?: VersionVector,
+): EntityState {
+  const added = events.filter(({ dot }) => !includes(start.seen, dot));
+  const by = erasuresAfter(start.erased?.by, added);
+  if (by.size === 0) return start;
+  const counted = added.filter((event) => isErased(event, by) && (!through || includes(through, event.dot)));
+  const dots = counted.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
+  const version = { seen: union(start.seen, dots), events: start.events + counted.length };
+  // No event of the state has seen an added erasure.
+  if (start.erased && added.every(({ erasure }) => erasure === undefined))
+    return { ...start, ...version, erased: { by, events: union(start.erased.events, dots) } };
+  return {
+    ...version,
+    liveUpdates: emptyVector,
+    deletes: [...by].map(([actor, seq]) => ({ actor, seq })).sort(compareDots),
+    fields: new Map(),
+    copies: new Map(),
+    erased: { by, events: version.seen },
+  };
+}
+
+/** What the region of an erasure signs. The signature can be checked without the stream, whose events may be deleted. */
+export function erasureStatement({ entity, shard, dot, time, caller, note }: Event): string {
+  const stated = { actor: dot.actor, caller: caller ?? null, id: entity.id, reason: note ?? null };
+  const place = { seq: dot.seq, shard, type: entity.type, wallMillis: time.wallMillis };
+  return `atoll erasure 1\n${canonicalText({ ...stated, ...place })}`;
+}

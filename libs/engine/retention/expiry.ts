@@ -1,0 +1,104 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
+import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { countsForStability } from '@atoll/core/lifecycle/removals.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import type { ListedRow } from '../ports/entity-row.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
+import { isStorageError } from '../runtime/errors.js';
+import { Interval } from '../runtime/interval.js';
+import type { OwnCommands } from '../runtime/own-commands.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { decodeStoredState } from '../shard/decode-stored-state.js';
+import type { Marks } from './marks.js';
+
+export interface ExpiryParts {
+  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly peerTracker: Pick<PeerTracker, 'isReporting'>;
+  readonly ownCommands: Pick<OwnCommands, 'submit'>;
+  readonly marks: Marks;
+}
+
+const pageRows = 200;
+const pageBytesMax = 1024 * 1024;
+const submitMillisMax = 5_000;
+
+/**
+ * Deletes the entities of types with `expires` that had no event for `historyDays` (PROTOCOL §17). It reads them once a day, so it
+ * also finds those whose events were deleted before the type got `expires`.
+ */
+export class Expiry {
+  private readonly rounds: Interval;
+  /** By `shard type`, in monotonic milliseconds. */
+  private readonly scannedAtMillis = new Map<string, number>();
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: ExpiryParts,
+  ) {
+    this.rounds = new Interval(context.clock, context.timing.retentionCheckMillis, () => this.run());
+  }
+
+  start(): void {
+    this.rounds.start();
+  }
+
+  stop(): Promise<void> {
+    return this.rounds.stop();
+  }
+
+  private async run(): Promise<void> {
+    try {
+      for (const type of this.context.userTypes.values()) if (type.expires) await this.scan(type);
+    } catch (error) {
+      if (!isStorageError(error)) throw error;
+    }
+  }
+
+  private async scan(type: EntityType): Promise<void> {
+    const { clock, log, timing } = this.context;
+    const nowMillis = clock.monotonicMillis();
+    const oldEvents = new Map<number, VersionVector>();
+    for (const shard of this.parts.workQueue.owned()) {
+      const ageMillis = nowMillis - (this.scannedAtMillis.get(`${shard} ${type.name}`) ?? -Infinity);
+      if (ageMillis < timing.historyDayMillis || !this.reportingRegions(shard)) continue;
+      const target = await this.parts.marks.target(shard, type.historyDays ?? Infinity);
+      if (target) oldEvents.set(shard, target.upTo);
+    }
+    for (let after: string | undefined; oldEvents.size > 0 && !this.rounds.isStopping; ) {
+      const rows = await log.listEntities(type.name, after, pageRows, pageBytesMax);
+      if (rows.length === 0) break;
+      await Promise.all(rows.map((row) => this.deleteIfOld(type, row, oldEvents.get(row.shard))));
+      after = rows.at(-1)?.entity.id;
+    }
+    for (const shard of oldEvents.keys()) this.scannedAtMillis.set(`${shard} ${type.name}`, nowMillis);
+  }
+
+  private async deleteIfOld(type: EntityType, row: ListedRow, old: VersionVector | undefined): Promise<void> {
+    const { entity, shard } = row;
+    const regions = old && this.reportingRegions(shard);
+    if (!regions) return;
+    try {
+      const { seen } = decodeStoredState(type, entity, row.state);
+      const writers = new Set([...seen.keys()].map(regionOf));
+      const responsible = regions.find((region) => writers.has(region)) ?? regions[0];
+      if (!covers(old, seen) || responsible !== this.context.identity.region) return;
+      const command = { entity, kind: 'delete', operations: [], ifMatch: [seen], note: 'expired' } as const;
+      await this.parts.ownCommands.submit(command, submitMillisMax);
+    } catch (error) {
+      // The entity has changed, or the next scan tries again.
+      if (!(error instanceof OperatingError)) throw error;
+    }
+  }
+
+  /** The regions that are not removed, sorted; `undefined` if one is silent, because it may be changing an old entity. */
+  private reportingRegions(shard: number): readonly string[] | undefined {
+    const { identity, peers } = this.context;
+    const actors = this.parts.workQueue.stateOf(shard)?.actors;
+    if (!actors?.isJoined) return undefined;
+    const others = peers.regions.filter((region) => countsForStability(actors, region));
+    const areReporting = others.every((region) => this.parts.peerTracker.isReporting(region, shard));
+    return areReporting ? [identity.region, ...others].sort() : undefined;
+  }
+}
