@@ -39,3 +39,5 @@ export const REGION_API = Symbol('RegionApi');
 // HttpModule
 /** A function that returns the `OpenApiDocument`. */
 export const OPENAPI = Symbol('OpenApi');
+/** `ApiContext['storage']` */
+export const STORAGE = Symbol('Storage');

@@ -15,14 +15,14 @@ export async function joinRepeatedly(atoll: Pick<ConnectedAtoll, 'join'>, region
   await atoll.join(region);
 }
 
-/** Waits until a region that is not ready says how many events its new database lacks. */
+/** Waits until a region that is not ready says how many events its new database lacks, or has copied. */
 export async function untilFetching(
   atoll: Pick<ConnectedAtoll, 'adminRegions'>,
   region: string,
 ): Promise<void> {
   for (;;) {
     const problem = await problemOf(atoll, region);
-    if (/lacks [1-9]\d* events/.test(problem?.detail ?? '')) return;
+    if (/(lacks|It has) [1-9]\d* events/.test(problem?.detail ?? '')) return;
     if (problem !== undefined && problem.code === undefined)
       throw new Error(`${region} is ready, and has never said how many events it lacks`);
     await sleep(20);

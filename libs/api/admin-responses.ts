@@ -1,6 +1,5 @@
 import { z } from 'zod';
-import { joinSteps } from '@atoll/core/lifecycle/join-state.js';
-import { regionStates } from '@atoll/core/lifecycle/region-state.js';
+import { regionStates, standingSteps } from '@atoll/core/lifecycle/region-state.js';
 
 /** Response bodies under /v1/admin. */
 
@@ -113,7 +112,7 @@ export const topology = z
       description:
         '`checking`: the region looks for evidence that its database lacks nothing; `stopped`: the database lacks commits; `joining`: a new database fetches what it lacks',
     }),
-    step: z.enum(joinSteps).nullable().meta({ description: 'The step at which a joining region waits' }),
+    step: z.enum(standingSteps).nullable().meta({ description: 'The step at which a joining region waits' }),
     waitsFor: z
       .array(z.string())
       .meta({ description: 'The regions for which a checking or joining region waits' }),
@@ -196,6 +195,19 @@ export const topology = z
         }),
       )
       .meta({ description: 'Fingerprints of the keys that this process has, per setting and region' }),
+    storage: z
+      .strictObject({
+        bytes: z.number().meta({ description: 'All tables on disk, with their indexes and free space' }),
+        bytesPerDay: z
+          .number()
+          .nullable()
+          .meta({ description: 'Growth over the last day; null in the first one or two hours' }),
+        types: z.array(z.strictObject({ type: z.string(), bytes: z.number().nullable() })).meta({
+          description: 'Estimated from a sample of pages; null for a type that is too small to be in it',
+        }),
+      })
+      .nullable()
+      .meta({ description: 'The size of the database; null while it is not known' }),
   })
   .meta({ id: 'Topology' });
 export type TopologyResponse = z.output<typeof topology>;

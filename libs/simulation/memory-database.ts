@@ -11,6 +11,7 @@ import {
 } from '@atoll/core/entity/type-compatibility.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
+import type { CopyProgress } from '@atoll/core/lifecycle/copy-progress.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
 import type { IndexProgress } from '@atoll/engine/ports/entity-indexes.js';
@@ -121,6 +122,11 @@ export class MemoryDatabase {
   /** Number of the present start of the server, and of the last one that was checked. */
   serverStart = 0;
   checkedServerStart = 0;
+  /** What it has of another database, see `MemoryCopyTarget`. */
+  copying:
+    | { steps: number; progress: CopyProgress; tables: string; readonly events: Map<string, EventRecord> }
+    | undefined;
+  snapshotsOpened = 0;
 
   constructor(options: MemoryDatabaseOptions) {
     const { system = defaultSystem, region, actor, shards } = options;
@@ -167,15 +173,15 @@ export class MemoryDatabase {
   /**
    * Gives the database another actor, which has to join, as `atoll region join` does.
    *
-   * @param replaces the earlier actors of the region
+   * @param replaces the earlier actors of the region. Absent: the database is new
    */
-  replaceActor(actor: Actor, replaces: readonly Actor[]): void {
+  replaceActor(actor: Actor, replaces: readonly Actor[] | undefined): void {
     this.identity = { ...this.identity, actor };
-    this.isConfirmed = true;
+    this.isConfirmed = replaces !== undefined;
     this.loss = undefined;
     this.checkedServerStart = this.serverStart;
     this.processes.clear();
-    const own = [this.identity.region, { actor, replaces, signature: '' }] as const;
+    const own = replaces ? [[this.identity.region, { actor, replaces, signature: '' }] as const] : [];
     for (const table of this.shards) {
       table.owner = '';
       table.address = '';
@@ -183,7 +189,7 @@ export class MemoryDatabase {
       table.leaseUntilMillis = -Infinity;
       table.lastSeq = 0;
       table.publishedOffsets.clear();
-      const successions = new Map([...table.actors.successions, own]);
+      const successions = new Map([...table.actors.successions, ...own]);
       table.actors = { ...table.actors, isJoined: false, successions };
     }
   }

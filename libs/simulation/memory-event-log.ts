@@ -43,6 +43,7 @@ import {
 } from '@atoll/engine/ports/event-log.js';
 import type { OwnedShard } from '@atoll/engine/ports/retention-log.js';
 import type { EntityReplacement, EventRow } from '@atoll/engine/ports/verification.js';
+import { MemoryCopySource } from './memory-copy.js';
 import {
   compareMutations,
   findSeq,
@@ -73,10 +74,12 @@ const processForgottenMillis = 3_600_000;
  */
 export class MemoryEventLog extends MemoryRetention implements EventLog {
   readonly identity: RegionIdentity;
+  readonly copySource: MemoryCopySource;
 
   constructor(database: MemoryDatabase) {
     super(database);
     this.identity = database.identity;
+    this.copySource = new MemoryCopySource(database);
   }
 
   async takeOver(

@@ -228,8 +228,10 @@ export class MemoryWorld {
       },
     });
     const { observe = (_region: string, ports: RegionPorts) => ports } = this.options;
+    const log = new MemoryEventLog(database);
+    log.copySource.isAlive = () => this.telemetry.get(name) === telemetry;
     const ports = observe(region, {
-      log: this.withOutages(region, this.withPausableReads(region, new MemoryEventLog(database))),
+      log: this.withOutages(region, this.withPausableReads(region, log)),
       transport: this.withPausableDeliveries(region, new MemoryTransport(this.clusters, region)),
       peers,
       localProcesses: peers,

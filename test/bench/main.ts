@@ -14,6 +14,7 @@ import { applyBenchmark } from './benchmarks/apply.js';
 import { capacityBenchmark } from './benchmarks/capacity.js';
 import { catchUpBenchmark } from './benchmarks/catch-up.js';
 import { conflictsBenchmark } from './benchmarks/conflicts.js';
+import { copyBenchmark } from './benchmarks/copy.js';
 import { distanceBenchmark } from './benchmarks/distance.js';
 import { growthBenchmark } from './benchmarks/growth.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
@@ -51,6 +52,7 @@ const benchmarks: readonly Benchmark[] = [
   processesBenchmark,
   sizingBenchmark,
   growthBenchmark,
+  copyBenchmark,
   overloadBenchmark,
   soakBenchmark,
 ];

@@ -1,11 +1,15 @@
-import { expect, it, type TestContext } from 'vitest';
+import pg from 'pg';
+import { expect, inject, it, type TestContext } from 'vitest';
 import { newMutationId, RequestRefused } from '@atoll/client';
+import { joinRegion, readTopology } from '@atoll/client/admin';
+import { openPostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import { deleteAppliedEvents } from '../contracts/delete-applied-events.js';
 import { Load } from '../histories/load.js';
 import { compiledModule } from '../paths.js';
 import { sized } from '../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { addNoteClients, expectConsistentNotes } from './note-clients.js';
-import { execute } from './own-database.js';
+import { execute, OwnDatabase } from './own-database.js';
 import { startSideStack, systems } from './side-stack.js';
 import { until } from './until.js';
 
@@ -31,6 +35,8 @@ interface Plan {
   /** Those that the settings name at first. */
   readonly members: readonly string[];
   readonly later: readonly string[];
+  readonly processes?: Readonly<Record<string, number>>;
+  readonly beforeWrites?: (harness: FaultHarness) => Promise<void>;
 }
 
 /** Starts a new system, creates entities in all of its regions, and starts their clients. */
@@ -38,6 +44,7 @@ async function startUnderLoad(context: TestContext, plan: Plan): Promise<System>
   const stack = await startSideStack(context, plan.regions);
   const harness = await openFaultHarness(stack, { ...plan, declaration });
   context.onTestFinished(() => harness.close());
+  await plan.beforeWrites?.(harness);
   const clients = harness.clients.filter(({ region }) => !plan.later.includes(region));
   const operations = [{ field: 'count', op: 'increment', by: 1 }];
   for (const [index, ids] of pages.entries()) {
@@ -141,6 +148,108 @@ it.concurrent(
     // Each other region may send an event that is missing.
     expect(fetched).toBeLessThanOrEqual(lacked * members.length);
     expect(fetched).toBeLessThan(copied);
+    await expectConsistentNotes(load);
+  },
+  millisMax,
+);
+
+/** Deletes the events of the existing entities in running regions, as retention does after some days. */
+async function deleteOldEvents({ harness }: System, regions: readonly string[]): Promise<void> {
+  const count = pages.length * pageSize;
+  const ofTallies = "select from atoll.entity where type = 'tally'";
+  for (const region of regions)
+    await until(async () => (await execute(harness.databaseUrl(region), ofTallies)).length === count);
+  for (const region of regions) {
+    const { shards } = await readTopology(harness.client(region));
+    const system = harness.environmentOf(region)['ATOLL_SYSTEM'];
+    const log = await openPostgresEventLog({
+      url: harness.databaseUrl(region),
+      region,
+      shards,
+      ...(system && { system }),
+    });
+    // A shard that changes its owner meanwhile deletes nothing, and is done again.
+    let deleted = 0;
+    await until(async () => (deleted += await deleteAppliedEvents(log, 'tally')) === count).finally(() =>
+      log.close(),
+    );
+  }
+}
+
+/** Restarts the source of a copy while its snapshot is open. Until then a lock keeps the copy from storing a table. */
+async function restartSourceDuring(
+  { harness }: System,
+  region: string,
+  begin: () => Promise<unknown>,
+): Promise<void> {
+  const blocker = new pg.Client({ connectionString: harness.databaseUrl(region) });
+  await blocker.connect();
+  try {
+    await blocker.query('begin; lock table atoll.mutation in share mode');
+    await begin();
+    const isBlocked = `select from pg_locks where relation = 'atoll.mutation'::regclass and not granted
+      and mode = 'AccessExclusiveLock'`;
+    await until(async () => (await execute(harness.databaseUrl(region), isBlocked)).length > 0);
+    const [{ source }] = (await execute(
+      harness.databaseUrl(region),
+      "select split_part(progress ->> 'source', '~', 1) as source from atoll.copy_progress",
+    )) as [{ readonly source: string }];
+    await harness.kill(source);
+    await harness.start(source);
+  } finally {
+    await blocker.end();
+  }
+}
+
+const untilStopped = ({ harness }: System, region: string): Promise<void> =>
+  until(async () => (await readTopology(harness.client(region)).catch(() => undefined))?.state === 'stopped');
+
+// After the two above, because it uses the names of their regions.
+it(
+  'after events were deleted, a region is added, an old backup is refused, and a lost database is copied while its source restarts',
+  async (context) => {
+    const regions = systems[0].slice(0, 3);
+    const [first, lost, added] = systems[0];
+    const members = [first, lost];
+    const processes = Object.fromEntries(regions.map((region) => [region, sized({ short: 1, full: 2 })]));
+    const backup = await OwnDatabase.create(inject('devStack'), lost);
+    context.onTestFinished(() => backup.drop());
+    const system = await startUnderLoad(context, {
+      regions,
+      members,
+      later: [added],
+      processes,
+      async beforeWrites(harness) {
+        // A database without events would be filled by a copy.
+        const operations = [{ field: 'text', op: 'set', value: 'old' }];
+        await harness
+          .client(lost)
+          .batch([{ type: 'note', id: 'old', operations, mutationId: newMutationId(lost) }], { acks: '1' });
+        await backup.copyFrom(harness.databaseUrl(lost));
+      },
+    });
+    const { harness, load } = system;
+    await deleteOldEvents(system, members);
+
+    await nameLastRegion(system);
+    await harness.restart(added, { members: regions });
+    await expectJoins(system, added);
+
+    await harness.replaceDatabase(lost, backup.url);
+    await harness.restart(lost);
+    await untilStopped(system, lost);
+    const join = () => joinRegion(harness.client(lost), { dryRun: false });
+    await expect(join()).rejects.toThrow(/too old.*Start the region with an empty database/);
+
+    await harness.replaceDatabase(lost);
+    await harness.restart(lost);
+    await untilStopped(system, lost);
+    await restartSourceDuring(system, lost, join);
+    await harness.ready(lost);
+    expect(harness.logLines().join()).toContain('the snapshot has ended');
+    const { entities } = await harness.client(lost).readMany('tally', pages.at(-1)!.slice(-idsPerRead));
+    expect(entities.filter(({ value }) => value === null)).toEqual([]);
+    await load.untilAllSucceed();
     await expectConsistentNotes(load);
   },
   millisMax,

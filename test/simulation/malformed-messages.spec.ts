@@ -115,6 +115,9 @@ const common: Omit<PreparedCommand, PartKey> = {
 };
 const conflict = { field: 'state', low: dot, high: { actor: 'us~1', seq: 1 }, places: [''] };
 
+const copy = { format: `memory ${shards}`, source: 'us~1' };
+const heads = [{ shard: 0, ...dot, hash: 'h' }];
+
 /** Every request, with every field. */
 const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonly kind: Kind }> } = {
   promise: { kind: 'promise', shard: 0, epoch },
@@ -156,6 +159,10 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
   digests: { kind: 'digests', type: 'payment', rules: 'r', cut: [vector], from: '', to: 'z', isDeep: true, level: 1, within: ['0'] },
   examine: { kind: 'examine', type: 'payment', rules: 'r', cut: [vector], ids: ['e0'] },
   rebuild: { kind: 'rebuild', shard: 0, type: 'payment', id: 'e0', baseBefore: 'h', base: '{}' },
+  'copy-events': { kind: 'copy-events', ...copy, snapshot: undefined, heads, fromShard: 0 },
+  'open-snapshot': { kind: 'open-snapshot', ...copy },
+  'copy-tables': { kind: 'copy-tables', ...copy, snapshot: '0 1', after: '1', offset: 0 },
+  'close-snapshot': { kind: 'close-snapshot', ...copy },
   read: {
     kind: 'read',
     mayForward: false,
@@ -237,11 +244,25 @@ const responses: {
   database: {
     kind: 'database',
     isStopped: true,
+    isJoining: true,
+    deleted: [{ shard: 0, ...dot }],
     streams: [{ shard: 0, ...dot, hash: 'h', end: 1 }],
     renewals: { actor: 'eu~1', count: 1, signature: 's' },
     succession,
     removed: [['ap', ['ap~1']]],
   },
+  'copied-events': {
+    kind: 'copied-events',
+    source: 'eu~1',
+    parts: [{ rows: 'r', proof: 'p' }],
+    heads,
+    events: 1,
+    eventsLeft: 0,
+    nextShard: 0,
+  },
+  snapshot: { kind: 'snapshot', id: 's', rows: 1 },
+  'copied-tables': { kind: 'copied-tables', rows: 'r', count: 1, next: 'n', isCut: false },
+  'snapshot-closed': { kind: 'snapshot-closed' },
   types: {
     kind: 'types',
     types: [

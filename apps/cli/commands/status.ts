@@ -29,6 +29,7 @@ import {
 } from '@atoll/client/admin';
 import { exitCodeOf, exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';
+import { storageTable } from '../terminal/storage-table.js';
 import { describeMembership } from './region.js';
 import { addEndpointOptions, connectRegions, type EndpointFlags } from './endpoints.js';
 import type { Invocation } from './invocation.js';
@@ -264,6 +265,11 @@ function show(answers: readonly RegionStatus[], output: Output): void {
       columns: ['region', 'members of strong shards', 'leader of', 'epochs', 'leaving members'],
       rows: members.map(({ topology, strong }) => strongRow(strong, topology)),
     });
+  }
+  const topologies = topologiesOf(answers);
+  if (topologies.some(({ storage }) => storage)) {
+    output.say();
+    output.table(storageTable(topologies));
   }
   const rows = linkRows(answers);
   if (rows.length === 0) return;

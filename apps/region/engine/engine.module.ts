@@ -22,12 +22,14 @@ import {
   PEER_SERVICE,
   PROCESS_ID,
   SETTINGS,
+  STORAGE,
   TELEMETRY,
 } from '../injection-tokens.js';
 import { KafkaModule } from '../kafka/kafka.module.js';
 import { PeerKeys } from '../peers/peer-keys.js';
 import { PeersModule } from '../peers/peers.module.js';
 import { PostgresModule } from '../postgres/postgres.module.js';
+import { StorageMeter } from '../postgres/storage-meter.js';
 import { TypeViewUpdates } from '../postgres/type-view-updates.js';
 import { engineConfigOf } from './engine-config.js';
 import { ReplicatorStrategy } from './replicator.strategy.js';
@@ -60,8 +62,9 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
       useFactory: peerServiceOf,
     },
     { provide: KEY_FINGERPRINTS, inject: [PeerKeys], useFactory: (keys: PeerKeys) => keys.fingerprints },
+    { provide: STORAGE, inject: [StorageMeter], useFactory: (meter: StorageMeter) => () => meter.read() },
   ],
-  exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE, KEY_FINGERPRINTS],
+  exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE, KEY_FINGERPRINTS, STORAGE],
 })
 export class EngineModule implements OnModuleInit {
   constructor(

@@ -3,6 +3,7 @@ import type { Audit } from '@atoll/engine/runtime/audited.js';
 import type { HistogramName } from '@atoll/engine/ports/telemetry.js';
 import type { PrometheusTelemetry, Quantiles } from '@atoll/adapters/metrics/prometheus.js';
 import type { JoinReport, JoinStatement, RegionService } from '@atoll/engine/ports/service.js';
+import type { Storage } from '@atoll/adapters/postgres/sizes/measure-storage.js';
 import type { KeyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import type { ReportError } from './to-atoll-error.js';
 
@@ -17,6 +18,8 @@ export interface ApiContext {
   readonly allRegions: readonly string[];
   /** Of the keys in use now. Absent: the process has none of the settings. */
   readonly keys?: () => readonly KeyFingerprints[];
+  /** The size of the database, if it is known. Absent: it is in memory. */
+  readonly storage?: () => Promise<Storage | undefined>;
   readonly quantiles: (name: HistogramName) => Promise<readonly Quantiles[]>;
   readonly recentLag: PrometheusTelemetry['recentLag'];
   readonly report: ReportError;

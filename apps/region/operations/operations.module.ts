@@ -12,6 +12,7 @@ import {
   REGION_API,
   REPORT_ERROR,
   SETTINGS,
+  STORAGE,
   TELEMETRY,
 } from '../injection-tokens.js';
 import type { ApiContext } from './api-context.js';
@@ -33,6 +34,7 @@ import type { ReportError } from './to-atoll-error.js';
         REPORT_ERROR,
         AUDIT,
         { token: KEY_FINGERPRINTS, optional: true },
+        { token: STORAGE, optional: true },
       ],
       useFactory: apiOf,
     },
@@ -66,6 +68,7 @@ function apiOf(
   report: ReportError,
   audit: Audit,
   keys: ApiContext['keys'],
+  storage: ApiContext['storage'],
 ): RegionApi {
   return createRegionApi({
     service: process,
@@ -73,6 +76,7 @@ function apiOf(
     types: process.types,
     region,
     allRegions,
+    ...(storage && { storage }),
     ...(keys && { keys }),
     quantiles: (name) => telemetry.quantiles(name),
     recentLag: telemetry.recentLag,

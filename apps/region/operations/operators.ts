@@ -61,13 +61,29 @@ function describeFork(fork: Fork, here: string): string {
   }
 }
 
+async function describeStorage({ storage, types }: ApiContext): Promise<TopologyResponse['storage']> {
+  const measured = await storage?.();
+  if (!measured) return null;
+  const { bytes, bytesPerDay, bytesByType, isSample } = measured;
+  const sized = [...types.keys()].map((type) => ({
+    type,
+    bytes: bytesByType.get(type) ?? (isSample ? null : 0),
+  }));
+  return { bytes, bytesPerDay, types: sized };
+}
+
 /** Operators' view of the region: state, lag, unapplied events. */
 export function statusOperations(context: ApiContext, whyNotReady: RegionService['whyNotReady']) {
   const { service, region } = context;
 
   return {
     async topology(): Promise<Result<TopologyResponse>> {
-      const [status, problem, found] = await Promise.all([service.status(), whyNotReady(), service.forks()]);
+      const [status, problem, found, storage] = await Promise.all([
+        service.status(),
+        whyNotReady(),
+        service.forks(),
+        describeStorage(context),
+      ]);
       const byDot = new Map(
         [...status.forks, ...found].map((fork) => [formatDot(fork.dot, fork.shard), fork]),
       );
@@ -93,7 +109,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
       const keys = (context.keys?.() ?? []).map((list) => ({ ...list, accepted: [...list.accepted] }));
       const indexes = status.indexes.map(({ isReady, ...index }) => ({ ...index, ready: isReady }));
       const problems = { pending, quarantined, forks, stoppedStreams, problems: [...status.problems] };
-      return { body: { ...own, ...ready, isolated, clock, ...problems, operations, indexes, keys } };
+      return { body: { ...own, ...ready, isolated, clock, ...problems, operations, indexes, keys, storage } };
     },
 
     async links() {

@@ -8,6 +8,7 @@ import { openPostgresEventLog, PostgresEventLog } from '@atoll/adapters/postgres
 import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
 import { DECLARED_TYPES, HOST, PROCESS_ID, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import { StorageMeter } from './storage-meter.js';
 import { TypeViewUpdates } from './type-view-updates.js';
 
 /** A database that starts at the same time may need this long. */
@@ -23,23 +24,31 @@ const databaseRetryMillis = 250;
       inject: [PostgresEventLog, TELEMETRY],
       useFactory: (log: PostgresEventLog, telemetry: Telemetry) => new TypeViewUpdates(log, telemetry),
     },
+    {
+      provide: StorageMeter,
+      inject: [PostgresEventLog],
+      useFactory: (log: PostgresEventLog) => new StorageMeter(log),
+    },
   ],
-  exports: [PostgresEventLog, TypeViewUpdates],
+  exports: [PostgresEventLog, StorageMeter, TypeViewUpdates],
 })
 export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
   constructor(
     private readonly log: PostgresEventLog,
     private readonly views: TypeViewUpdates,
+    private readonly storage: StorageMeter,
     @Inject(DECLARED_TYPES) private readonly types: EntityTypes,
   ) {}
 
   /** @throws LogUnavailable */
   async onModuleInit(): Promise<void> {
     await this.views.start(withDescriptions(this.types, await this.log.learnTypes([])));
+    this.storage.start();
   }
 
   async onApplicationShutdown(): Promise<void> {
     await this.views.stop();
+    await this.storage.stop();
     await this.log.close();
   }
 }

@@ -105,7 +105,11 @@ export class Connections {
   ): Promise<T> {
     return this.use(async (session) => {
       const { client, isPooled } = session;
-      await session.begin(mode);
+      await session.begin(mode).catch(async (error: unknown) => {
+        // The import of a snapshot fails inside the transaction.
+        if (sqlStateOf(error) !== undefined) await client.query('rollback').catch(() => undefined);
+        throw error;
+      });
       try {
         const result = await action(client, isPooled);
         if (client.getTransactionStatus() !== 'I') await client.query('commit');

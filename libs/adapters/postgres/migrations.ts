@@ -455,6 +455,36 @@ create table atoll.retention_progress (
 ) with (fillfactor = 20);
 `;
 
+/** See ADR 0046, and the folder `copy`. */
+const copies = `
+-- One row while this database copies that of another region.
+create table atoll.copy_progress (
+  steps integer not null default 0,
+  singleton boolean primary key default true check (singleton),
+  progress json not null
+);
+
+-- Rows that the last step of the copy stores.
+create table atoll.copy_page (
+  step integer primary key,
+  table_name text not null,
+  rows text not null
+);
+
+-- The snapshots of this database that other regions copy.
+create table atoll.copy_snapshot (
+  read_at timestamptz not null default clock_timestamp(),
+  region text collate "C" primary key,
+  id text not null
+);
+
+-- The size of all tables, about once an hour, for the growth in the status.
+create table atoll.database_size (
+  measured_at timestamptz primary key default clock_timestamp(),
+  bytes bigint not null
+);
+`;
+
 export const migrations: readonly Migration[] = [
   { number: 1, name: `initial schema, format ${storedFormat}`, sql: tables + views },
   { number: 2, name: 'process secrets', sql: processSecrets },
@@ -467,6 +497,7 @@ export const migrations: readonly Migration[] = [
   { number: 9, name: 'freshness', sql: freshness },
   { number: 10, name: 'client addresses', sql: clientAddresses },
   { number: 11, name: 'retention', sql: retention },
+  { number: 12, name: 'copies and sizes', sql: copies },
 ];
 
 /** What the database records about an applied step. It differs if the step was changed later. */

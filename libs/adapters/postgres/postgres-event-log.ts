@@ -12,6 +12,8 @@ import { actorsOf } from './commit/table-writes.js';
 import * as checkpoints from './checkpoints.js';
 import * as conflictReads from './conflict-reads.js';
 import { ConnectionFailed, Connections } from './connections.js';
+import { PostgresCopySource } from './copy/postgres-copy-source.js';
+import { PostgresCopyTarget } from './copy/postgres-copy-target.js';
 import { declareTypes, learnTypes, readTypes } from './declared-types.js';
 import * as entityReads from './entity-reads.js';
 import * as eventReads from './event-reads.js';
@@ -46,6 +48,7 @@ import * as deletions from './retention/deletions.js';
 import * as erasures from './retention/erasures.js';
 import * as marks from './retention/marks.js';
 import * as shardReads from './shard-reads.js';
+import { measureStorage, type Storage } from './sizes/measure-storage.js';
 import * as repairs from './verification/repairs.js';
 import * as verificationRows from './verification/rows.js';
 import { saveStaleness } from './views/freshness.js';
@@ -136,15 +139,24 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
     for (const pool of Object.values(pools)) pool.requireCheck(check);
     const actors = new Actors(pools.commits);
     await actors.load(new Set([identity.actor]));
-    const database = new PostgresRegionDatabase(identity, async (action) => {
-      const fresh = new Connections({ ...settings, connections: 1 });
+    const connect = (statementMillisMax = settings.statementMillisMax): Connections => {
+      const fresh = new Connections({ ...settings, statementMillisMax, connections: 1 });
       fresh.requireCheck(check);
-      return mapErrors(fresh.transaction(action).finally(() => fresh.close()));
-    });
+      return fresh;
+    };
+    const copy = new PostgresCopyTarget(identity, (action) =>
+      inOwnConnection(connect(copyMillisMax), action),
+    );
+    const database = new PostgresRegionDatabase(
+      identity,
+      (action) => inOwnConnection(connect(), action),
+      copy,
+    );
     return new PostgresEventLog(identity, pools, {
       actors,
       serverCheck,
       database,
+      copySource: new PostgresCopySource(identity, pools.reads, connect),
       findProblems: () => findProblems(settings, needs),
     });
   } catch (thrown) {
@@ -153,6 +165,13 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
   } finally {
     await setup.close();
   }
+}
+
+/** One statement of a copy can delete the events of days. */
+const copyMillisMax = 600_000;
+
+function inOwnConnection<T>(own: Connections, action: (client: ClientBase) => Promise<T>): Promise<T> {
+  return mapErrors(own.transaction(action).finally(() => own.close()));
 }
 
 export function needsOf(settings: typeof defaults): DatabaseNeeds {
@@ -197,6 +216,7 @@ export class PostgresEventLog implements EventLog {
   readonly identity: RegionIdentity;
   private readonly pools: Pools;
   readonly database: RegionDatabase;
+  readonly copySource: PostgresCopySource;
   private readonly actors: Actors;
   private readonly serverCheck: ServerCheck;
   /** Repeats the checks of the start: settings, rights and passwords can change while a process runs. @throws LogUnavailable */
@@ -209,10 +229,11 @@ export class PostgresEventLog implements EventLog {
       actors,
       serverCheck,
       database,
+      copySource,
       findProblems,
     }: { readonly actors: Actors; readonly serverCheck: ServerCheck } & Pick<
       PostgresEventLog,
-      'database' | 'findProblems'
+      'database' | 'copySource' | 'findProblems'
     >,
   ) {
     this.identity = identity;
@@ -220,17 +241,24 @@ export class PostgresEventLog implements EventLog {
     this.actors = actors;
     this.serverCheck = serverCheck;
     this.database = database;
+    this.copySource = copySource;
     this.findProblems = findProblems;
   }
 
   /** Waits for the calls in progress, then closes all connections. */
   async close(): Promise<void> {
+    await this.copySource.close();
     await closeAll(this.pools);
   }
 
   /** Creates the read-only SQL view of each entity type, and the function `ids`, in schema `atoll_data`. */
   async createTypeViews(types: readonly ViewedType[], isSettled = true): Promise<TypeViews> {
     return mapErrors(createTypeViews(this.pools.reads, types, isSettled));
+  }
+
+  /** It reads a fixed number of pages, whatever the size of the database. @throws LogUnavailable */
+  async measureStorage(): Promise<Storage> {
+    return mapErrors(measureStorage(this.pools.reads));
   }
 
   /** For `atoll_data.staleness()`. @param staleness see `RegionService.stalenessOfShards` */

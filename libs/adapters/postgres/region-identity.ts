@@ -4,7 +4,7 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { firstActors, type Succession } from '@atoll/core/lifecycle/shard-actors.js';
 import type { RegionIdentity } from '@atoll/engine/ports/event-log.js';
-import type { DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import type { CopyTarget, DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import { DatabaseRefused } from './failures.js';
 import {
   isPromoted,
@@ -177,20 +177,23 @@ async function createRegion(
 
 /**
  * Makes the copy of a database of another region or system that of this region. It is as new as an empty one, and has most events already.
+ *
+ * @param replaces see `CopyTarget.finish`
  */
-async function takeOverCopy(
+export async function takeOverCopy(
   client: ClientBase,
-  { system, region, shards }: RegionOptions,
+  { system, region, shards }: Omit<RegionIdentity, 'actor'>,
   server: ServerIdentity,
+  replaces?: readonly Actor[],
 ): Promise<RegionIdentity> {
   const actor = newActor(region);
   await client.query(
     `update atoll.region_identity set region = $1, actor = $2, system_identifier = $3, timeline = $4,
-       is_confirmed = false, renewals = 0, server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid},
+       is_confirmed = $6, renewals = 0, server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid},
        loss = null, system = $5`,
-    [region, actor, server.systemIdentifier, server.timeline, system],
+    [region, actor, server.systemIdentifier, server.timeline, system, replaces !== undefined],
   );
-  await joinAgain(client, actor, {});
+  await joinAgain(client, actor, replaces ? { [region]: { actor, replaces, signature: '' } } : {});
   return { system, region, actor, shards };
 }
 
@@ -289,6 +292,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
     private readonly identity: RegionIdentity,
     /** Runs a transaction, each in a new connection. */
     private readonly connect: <T>(action: (client: ClientBase) => Promise<T>) => Promise<T>,
+    readonly copy: CopyTarget,
   ) {}
 
   read(): Promise<DatabaseState> {
@@ -300,7 +304,9 @@ export class PostgresRegionDatabase implements RegionDatabase {
         is_server_checked: boolean;
         renewals: string;
         loss: string | null;
-      }>(`select actor, is_confirmed, pg_postmaster_start_time()::text as server_start,
+        is_copying: boolean;
+      }>(`select actor, is_confirmed, exists (select from atoll.copy_progress) as is_copying,
+            pg_postmaster_start_time()::text as server_start,
             server_started_at = pg_postmaster_start_time() as is_server_checked, renewals, loss
           from atoll.region_identity`);
       const [row] = rows;
@@ -312,6 +318,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
         isServerChecked: row.is_server_checked,
         renewals: Number(row.renewals),
         loss: row.loss ?? undefined,
+        isCopying: row.is_copying,
       };
     });
   }
@@ -350,7 +357,8 @@ export class PostgresRegionDatabase implements RegionDatabase {
         'select from atoll.region_identity where actor = $1 for update',
         [before],
       );
-      if (rowCount === 0) return false;
+      if (rowCount === 0 || (await client.query('select from atoll.copy_progress')).rowCount === 1)
+        return false;
       const actor = newActor(region);
       const server = await readServerIdentity(client);
       await client.query(

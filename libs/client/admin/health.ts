@@ -49,8 +49,8 @@ export function eventsNotReceived(
 }
 
 /** Whether the region exchanges events with the others. If not, it knows nothing of them, of its Kafka, and of its clock. */
-export function isReplicating({ state }: Topology): boolean {
-  return state === 'serving' || state === 'joining';
+export function isReplicating({ state, step }: Topology): boolean {
+  return state === 'serving' || (state === 'joining' && step !== 'copy');
 }
 
 export function isConnecting(topology: Topology): boolean {

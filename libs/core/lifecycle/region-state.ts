@@ -13,6 +13,9 @@
  *                 ▼
  *     `atoll region join` gives the database a new actor, and the process starts again
  *
+ * An empty database cannot fetch deleted events. It is `copying` after its first check or after the command (copy-progress.ts), and then
+ * the process starts again. Operators see that as the first step of `joining`.
+ *
  * A database that lacks commits would use the numbers of its lost events again, and would forget its votes. An actor is the name
  * under which a database numbers its events, so the region needs a new one. A restored dump or a promoted standby is found by the
  * identity of its server.
@@ -25,17 +28,21 @@
  * A process that owns all of its shards serves from its memory during the check, because each commit compares a shard with it.
  */
 
+import { regionOf } from '../clocks/dot.js';
 import { OperatingError } from '../errors.js';
-import type { JoinStep } from './join-state.js';
+import { describeCopy, type CopyStatus } from './copy-progress.js';
+import { joinSteps, type JoinStep } from './join-state.js';
 
 export const regionStates = ['checking', 'stopped', 'joining', 'serving'] as const;
+export const standingSteps = ['copy', ...joinSteps] as const;
 
 export type RegionState =
   /** `isRunning`: the components of the process have started. `check` is absent before and after the check. */
   | { readonly name: 'checking'; readonly isRunning: boolean; readonly check?: Check | 'due' }
   | { readonly name: 'joining' | 'serving'; readonly check?: Check | 'due' }
   /** `loss`: why the database cannot be used, as a clause. */
-  | { readonly name: 'stopped'; readonly loss: string; readonly check?: undefined };
+  | { readonly name: 'stopped'; readonly loss: string; readonly check?: undefined }
+  | { readonly name: 'copying'; readonly copy: CopyStatus; readonly check?: undefined };
 
 /** The check of one start of Postgres, or of a new database. It is `due` until the database is read. */
 export interface Check {
@@ -89,7 +96,8 @@ export type RegionFact =
   | { readonly kind: 'confirmed' }
   | { readonly kind: 'components-started' }
   | { readonly kind: 'shards-joined' }
-  | { readonly kind: 'loss-found'; readonly loss: string };
+  | { readonly kind: 'loss-found'; readonly loss: string }
+  | { readonly kind: 'copying'; readonly copy: CopyStatus };
 
 export type RegionAction =
   /** Store that this start of the server is checked, and report `confirmed`. */
@@ -122,7 +130,8 @@ const firstStartGraceMillis = 10_000;
 const renewalsBehindMax = 30;
 
 export function nextRegionState(state: RegionState, fact: RegionFact): RegionTransition {
-  if (state.name === 'stopped') return { state };
+  if (fact.kind === 'copying') return { state: { name: 'copying', copy: fact.copy } };
+  if (state.name === 'stopped' || state.name === 'copying') return { state };
   switch (fact.kind) {
     case 'server-started': {
       const check = state.check ?? 'due';
@@ -144,7 +153,7 @@ export function nextRegionState(state: RegionState, fact: RegionFact): RegionTra
   }
 }
 
-type Unstopped = Exclude<RegionState, { readonly name: 'stopped' }>;
+type Unstopped = Exclude<RegionState, { readonly name: 'stopped' | 'copying' }>;
 
 function checking(state: Unstopped, check: Check | 'due'): RegionState {
   return { name: 'checking', isRunning: state.name !== 'checking' || state.isRunning, check };
@@ -257,13 +266,17 @@ export interface JoinProgress {
 
 /** The state of a region, for operators and programs. */
 export interface RegionStanding {
-  readonly state: RegionState['name'];
+  readonly state: (typeof regionStates)[number];
   /** Only while it joins. */
-  readonly step: JoinStep | null;
+  readonly step: (typeof standingSteps)[number] | null;
   readonly waitsFor: readonly string[];
 }
 
 export function standingOf(state: RegionState, progress: JoinProgress | undefined): RegionStanding {
+  if (state.name === 'copying') {
+    const source = state.copy.progress?.source;
+    return { state: 'joining', step: 'copy', waitsFor: source === undefined ? [] : [regionOf(source)] };
+  }
   if (state.name === 'joining')
     return { state: state.name, step: progress?.step ?? null, waitsFor: progress?.waitsFor ?? [] };
   const waitsFor = state.name === 'checking' && typeof state.check === 'object' ? state.check.silent : [];
@@ -282,6 +295,8 @@ export function whyNotServing(
     const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If this is a further system, such as staging or the test of a backup, start it anew with its own ATOLL_SYSTEM. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
     return new OperatingError('database_replaced', detail, { members });
   }
+  if (state.name === 'copying')
+    return new OperatingError('unavailable', describeCopy(state.copy), { members });
   const detail = state.name === 'checking' ? describeCheck(region, state) : describeJoin(progress);
   return new OperatingError('unavailable', detail, { members });
 }

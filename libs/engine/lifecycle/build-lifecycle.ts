@@ -7,6 +7,7 @@ import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { ActorChanges } from './actor-changes.js';
+import { copyHandlers } from './copy/copy-handlers.js';
 import { Forks } from './forks.js';
 import { Joining } from './joining.js';
 import { KafkaBacklog } from './kafka-backlog.js';
@@ -22,7 +23,7 @@ export function buildLifecycle(
   context: RegionContext,
   {
     owned: { owners, workQueue },
-    replication: { acceptedActors, consumer, peerTracker, receiver },
+    replication: { acceptedActors, consumer, peerTracker, proofs, receiver },
     antiEntropy: { antiEntropy, dependencies },
     escrow: { expiry },
     consensus: { leaders, memberships },
@@ -71,7 +72,10 @@ export function buildLifecycle(
     region: lifecycle,
     forks: new Forks(context, { workQueue, requests, peerTracker, lostCommits }),
     joining,
-    handlers: lifecycleHandlers(context, { successions, shardRemovals, peerTracker, lifecycle }),
+    handlers: {
+      ...lifecycleHandlers(context, { successions, shardRemovals, peerTracker, lifecycle }),
+      ...copyHandlers(context, { lifecycle, proofs }),
+    },
     runnable,
   };
 }

@@ -86,6 +86,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     random: { fraction: () => 0 },
     telemetry,
     regions: Object.keys(answers),
+    copy: { begin: async () => false, resume: () => undefined, stop: () => undefined },
     database: {
       read: async () => world.state,
       confirm: async (_start, isConfirmed) =>

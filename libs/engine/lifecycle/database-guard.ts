@@ -23,6 +23,8 @@ import { isSignedRenewals, isSignedSuccession, namedActors } from '../protocol/s
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
+import type { DatabaseCopy } from './copy/database-copy.js';
+import { describeGone, findMissingHistory } from './copy/missing-history.js';
 import type { Forks } from './forks.js';
 import type { LostCommits } from './lost-commits.js';
 import { readOwnRecord, unlessKafkaIsDown } from './own-topics.js';
@@ -31,7 +33,8 @@ import type { RegionLifecycle } from './region-lifecycle.js';
 export interface DatabaseGuardParts {
   readonly identity: RegionIdentity;
   readonly lifecycle: RegionLifecycle;
-  readonly database: RegionDatabase;
+  readonly database: Omit<RegionDatabase, 'copy'>;
+  readonly copy: Pick<DatabaseCopy, 'begin' | 'resume' | 'stop'>;
   readonly log: Pick<EventLog, 'cursors' | 'owners' | 'processes'>;
   readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
   readonly forks: Pick<Forks, 'check'>;
@@ -82,11 +85,8 @@ export class DatabaseGuard {
   /** While the database is not confirmed: the regions that have not said yet whether they know an earlier one. */
   private unheard: Set<string> | undefined;
   private askedAllMillis = -Infinity;
-  /** By region: its last response, and whom an operator had removed there. */
-  private readonly responded = new Map<
-    string,
-    { readonly atMillis: number; readonly removed: DatabaseResponse['removed'] }
-  >();
+  /** By region: its last response. */
+  private readonly responded = new Map<string, DatabaseResponse & { readonly atMillis: number }>();
   private readonly ticks: Interval;
   private tickedMillis = Infinity;
   /** The last renewal of this process before its last pause. */
@@ -105,7 +105,8 @@ export class DatabaseGuard {
   async start(): Promise<void> {
     const state = await this.parts.database.read();
     if (!state.isConfirmed) this.unheard = new Set(this.parts.regions);
-    if (state.loss !== undefined) this.noteLoss(state.loss);
+    if (state.isCopying) this.parts.copy.resume();
+    else if (state.loss !== undefined) this.noteLoss(state.loss);
     else if (state.isServerChecked && hasServed(state)) {
       await Promise.race([
         ignoreStorageErrors(() => this.askAll()),
@@ -119,6 +120,7 @@ export class DatabaseGuard {
 
   async stop(): Promise<void> {
     this.isStopping = true;
+    this.parts.copy.stop();
     this.parts.lifecycle.needsGuard.notify();
     await Promise.all([this.running, this.ticks.stop()]);
     await this.stopComponents();
@@ -134,7 +136,7 @@ export class DatabaseGuard {
     const { clock, lifecycle } = this.parts;
     while (!this.isStopping) {
       const { name, check } = lifecycle.state;
-      const isWaiting = name === 'stopped' || check !== undefined || this.unheard !== undefined;
+      const isWaiting = lifecycle.isStopped || check !== undefined || this.unheard !== undefined;
       await lifecycle.needsGuard.wait(clock, isWaiting ? roundMillis : watchMillis);
       if (!this.isStopping) await ignoreStorageErrors(() => this.round());
     }
@@ -145,6 +147,7 @@ export class DatabaseGuard {
     if (lifecycle.state.check === 'due') await this.report(noAnswers);
     const { name, check } = lifecycle.state;
     if (name === 'stopped') await this.stayStopped();
+    else if (name === 'copying') void this.stopComponents();
     else if (typeof check === 'object') await this.report(await this.askWitnesses(check));
     else if (!check) await this.watch();
   }
@@ -155,10 +158,36 @@ export class DatabaseGuard {
     const action = lifecycle.note(fact);
     if (action?.kind === 'start') return this.startComponents();
     if (action?.kind !== 'confirm') return;
+    const { check } = lifecycle.state;
+    if (typeof check === 'object' && check.isFirst && !(await this.canFetch(check))) return;
     const { serverStart, evidence } = action;
     await this.confirm(serverStart, evidence === 'kafka' ? epochsToSkip(random.fraction()) : 0);
     telemetry.log('info', 'the database lacks no commits', { evidence });
     await this.step({ kind: 'confirmed' });
+  }
+
+  /** Whether a new database continues. If other regions have deleted events that it lacks, it copies or stops. */
+  private async canFetch({ silent }: Check): Promise<boolean> {
+    const { copy, lifecycle, log } = this.parts;
+    const missing = await findMissingHistory(log, this.responded);
+    if (missing?.isEmpty) {
+      await copy.begin();
+      return false;
+    }
+    if (missing?.gone && silent.length === 0) this.noteLoss(describeGone(missing.gone));
+    return !lifecycle.isStopped;
+  }
+
+  /**
+   * Other regions can delete events after a database has begun to join, or one has started alone. One faulty region of several cannot
+   * stop a region that serves.
+   */
+  private async refuseIfTooOld(responses: DatabaseResponses): Promise<void> {
+    const { lifecycle, log, regions } = this.parts;
+    const gone = (await findMissingHistory(log, responses))?.gone;
+    if (!gone || !(await this.remainingRegions()).every((region) => responses.has(region))) return;
+    if (lifecycle.state.name === 'joining' || gone.deletedIn.length > regions.length / 2)
+      this.noteLoss(describeGone(gone));
   }
 
   private noteLoss(loss: string): void {
@@ -173,9 +202,10 @@ export class DatabaseGuard {
   private async stayStopped(): Promise<void> {
     const { database, identity, lifecycle, restart } = this.parts;
     void this.stopComponents();
-    const { actor, loss } = await database.read();
+    const { actor, loss, isCopying } = await database.read();
     const { state } = lifecycle;
     if (actor !== identity.actor) return restart();
+    if (isCopying) return this.parts.copy.resume();
     if (state.name !== 'stopped' || this.isLossStored) return;
     if (loss === undefined) await database.recordLoss(state.loss);
     this.isLossStored = true;
@@ -212,6 +242,7 @@ export class DatabaseGuard {
     const ages = (await log.processes()).map(({ ageMillis }) => ageMillis);
     const processes = ages.filter((age) => age - Math.min(...ages) < pausedMillis).length;
     const state = await database.read();
+    if (state.isCopying) return this.parts.copy.resume();
     // Another process of this region has noticed it.
     if (state.loss !== undefined) return this.noteLoss(state.loss);
     const wasOverdue = overdueCheck(lifecycle.state) !== undefined;
@@ -249,7 +280,7 @@ export class DatabaseGuard {
     if (!this.unheard || clock.monotonicMillis() - this.askedAllMillis >= watchMillis)
       await this.compareWith(await this.askAll());
     else await Promise.all([...this.unheard].map((region) => this.ask(region)));
-    if (this.unheard?.size !== 0 || lifecycle.state.name === 'stopped') return;
+    if (this.unheard?.size !== 0 || lifecycle.isStopped) return;
     const { isServerChecked, serverStart } = await database.read();
     if (isServerChecked) await this.confirm(serverStart, 0);
   }
@@ -272,6 +303,7 @@ export class DatabaseGuard {
     const known = Math.max(0, ...[...responses.values()].map((response) => this.renewalsIn(response)));
     if (known > renewals() && known > (await database.read()).renewals) this.noteLoss(laterStateKnown);
     else await forks.check(responses);
+    await this.refuseIfTooOld(responses);
   }
 
   /** One faulty region of several cannot stop this one. Regions that were removed too, and are silent, do not count. */
@@ -325,10 +357,10 @@ export class DatabaseGuard {
     const { clock, identity, requests } = this.parts;
     const response = (await askAboutDatabases(requests, [region], requestMillisMax)).get(region);
     if (!response) return undefined;
-    const { succession, removed } = response;
+    const { succession } = response;
     if (succession?.replaces.includes(identity.actor) && isSignedSuccession(succession, this.parts))
       this.noteLoss('it has joined with another database in the meantime');
-    this.responded.set(region, { atMillis: clock.monotonicMillis(), removed });
+    this.responded.set(region, { ...response, atMillis: clock.monotonicMillis() });
     // Only the first response of each region counts, so none can stop this one later without a signature.
     if (this.unheard?.delete(region) === true)
       for (const actor of namedActors(response, this.parts))

@@ -38,6 +38,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
     clock,
     ...signing(),
     regions: Object.keys(answers),
+    copy: { begin: async () => false, resume: () => undefined },
     database: {
       read: async () => world.state,
       confirm: async () => undefined,

@@ -13,6 +13,8 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import { namedActors } from '../protocol/succession.js';
 import { streamKey } from '../runtime/stream-key.js';
 import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
+import type { DatabaseCopy } from './copy/database-copy.js';
+import { describeGone, findMissingHistory } from './copy/missing-history.js';
 import type { DatabaseGuard } from './database-guard.js';
 import type { LostCommits } from './lost-commits.js';
 import { findWriter, type OwnTopicsParts } from './own-topics.js';
@@ -21,6 +23,7 @@ import type { RegionLifecycle } from './region-lifecycle.js';
 export interface JoinCommandParts {
   readonly identity: RegionIdentity;
   readonly database: Pick<RegionDatabase, 'read' | 'confirm' | 'replaceActor'>;
+  readonly copy: Pick<DatabaseCopy, 'begin' | 'resume'>;
   readonly log: Pick<EventLog, 'cursors'>;
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
@@ -52,6 +55,8 @@ const checkMillisMax = 10_000;
 /** Earlier databases that one other region may name without the signature of this one. All regions store them for ever. */
 const unsignedMax = 100;
 const pauseMillis = 250;
+const copyNote =
+  'Other regions have deleted events that it lacks, so it copies the database of one of them. When it serves, run: atoll verify';
 
 /**
  * Lets a region continue with a database that lacks commits, or is new (`atoll region join`). An operator, or the program that
@@ -70,7 +75,7 @@ export class JoinCommand {
    * repeated.
    *
    * @throws OperatingError unavailable while that is not certain; precondition_failed if the earlier database may be in use;
-   *   database_replaced if this database has other events than the other regions under the same numbers
+   *   database_replaced if this database has other events than the other regions under the same numbers, or is too old
    */
   async run(apply: boolean, { notRestored }: JoinStatement = {}): Promise<JoinReport> {
     if (notRestored === true) return this.continueUnrestored(apply);
@@ -109,7 +114,7 @@ export class JoinCommand {
   }
 
   private async attempt(apply: boolean): Promise<JoinReport> {
-    const { database, identity, lifecycle, restart } = this.parts;
+    const { copy, database, identity, lifecycle, log, restart } = this.parts;
     const state = await this.readWhenChecked();
     const hasNewActor = state.actor !== identity.actor;
     if (hasNewActor) restart();
@@ -120,10 +125,19 @@ export class JoinCommand {
     }
     const responses = await this.askAll();
     const { missing, onlyHere } = await this.compare(responses);
-    const report = { reason: refusal.message, missing, onlyHere };
+    const history = await findMissingHistory(log, responses);
+    if (history?.gone && !history.isEmpty)
+      throw new OperatingError(
+        'database_replaced',
+        `Region '${identity.region}' cannot join: ${describeGone(history.gone)}`,
+      );
+    const reason = history?.isEmpty ? `${refusal.message}. ${copyNote}` : refusal.message;
+    const report = { reason, missing, onlyHere };
     if (!apply) return { state: 'stopped', isApplied: false, ...report };
     await this.requireUnused(responses, state.renewals);
-    const isApplied = await database.replaceActor(await this.earlierActors(responses));
+    const replaces = await this.earlierActors(responses);
+    if (history?.isEmpty) return { state: 'joining', isApplied: await copy.begin(replaces), ...report };
+    const isApplied = await database.replaceActor(replaces);
     restart();
     return { state: 'joining', isApplied, ...report };
   }
@@ -154,9 +168,11 @@ export class JoinCommand {
     const untilMillis = clock.monotonicMillis() + checkMillisMax;
     for (;;) {
       const state = await database.read();
+      if (state.isCopying) this.parts.copy.resume();
       const isUsable =
         state.isServerChecked && state.loss === undefined && lifecycle.state.name !== 'checking';
-      if (isUsable || needsOperator(lifecycle.state) || state.actor !== identity.actor) return state;
+      if (isUsable || state.isCopying || needsOperator(lifecycle.state) || state.actor !== identity.actor)
+        return state;
       if (clock.monotonicMillis() > untilMillis)
         throw new OperatingError('unavailable', 'it is not certain yet whether the database lacks anything');
       await sleep(clock, pauseMillis);

@@ -2,11 +2,13 @@ import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EventLog } from '../ports/event-log.js';
+import type { LastDeleted } from '../ports/retention-log.js';
 import { actorsMax, type DatabaseResponse } from '../protocol/messages.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import { streamKey } from '../runtime/stream-key.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 import type { ShardRemovals } from './shard-removals.js';
 import type { Successions } from './successions.js';
@@ -15,7 +17,7 @@ export interface LifecycleHandlersParts {
   readonly successions: Pick<Successions, 'handle'>;
   readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf' | 'renewalsAgeMillis'>;
-  readonly lifecycle: Pick<RegionLifecycle, 'state'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
 }
 
 /** The requests of regions that check their database, join, or remove another region. */
@@ -27,7 +29,7 @@ export function lifecycleHandlers(
     database: {
       async serve(_request, region) {
         const known = await mapStorageErrors(() => databaseOf(region, log, peerTracker));
-        return lifecycle.state.name === 'stopped' ? { ...known, isStopped: true } : known;
+        return lifecycle.isStopped ? { ...known, isStopped: true } : known;
       },
     },
     join: {
@@ -59,6 +61,7 @@ async function databaseOf(
   peerTracker: LifecycleHandlersParts['peerTracker'],
 ): Promise<DatabaseResponse> {
   const owners = await log.owners();
+  const deleted = lastOfStreams(await log.lastDeleted());
   const endedIn = new Map(owners.map(({ shard, actors }) => [shard, actors.lastSeqs]));
   const streams = [...(await log.cursors())].flatMap(([shard, rows]) => {
     const stored = new Map(rows.map(({ actor, stored: seq, hash }) => [actor, { seq, hash }]));
@@ -84,6 +87,8 @@ async function databaseOf(
     }
   return {
     kind: 'database',
+    ...(owners.some(({ actors }) => !actors.isJoined) && { isJoining: true }),
+    ...(deleted.length > 0 && { deleted }),
     streams,
     renewals,
     ...(renewals && { renewalsAgeMillis: peerTracker.renewalsAgeMillis(region) }),
@@ -91,4 +96,10 @@ async function databaseOf(
     // A faulty region can have named more databases than a response may have.
     removed: [...removed].map(([one, actors]) => [one, [...actors].slice(0, actorsMax)]),
   };
+}
+
+/** The last deleted event of each stream, of any type. */
+function lastOfStreams(rows: readonly LastDeleted[]) {
+  const ascending = rows.map(({ shard, dot }) => ({ shard, ...dot })).sort((a, b) => a.seq - b.seq);
+  return [...new Map(ascending.map((last) => [streamKey(last.shard, last.actor), last])).values()];
 }

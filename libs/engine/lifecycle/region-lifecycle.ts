@@ -35,6 +35,11 @@ export class RegionLifecycle {
     return this.current;
   }
 
+  /** The process takes part in nothing with this actor: the region has stopped, or copies a database. */
+  get isStopped(): boolean {
+    return this.current.name === 'stopped' || this.current.name === 'copying';
+  }
+
   /** Why the region does not serve; `undefined` if it does. */
   get refusal(): OperatingError | undefined {
     const { state } = this;

@@ -10,6 +10,7 @@ import type { EntityIndexes } from './entity-indexes.js';
 import type { EntityRow, FoundState, ListedRow } from './entity-row.js';
 import type { RetentionLog } from './retention-log.js';
 import type { VerificationLog } from './verification.js';
+import type { CopySource } from './region-database.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
@@ -300,6 +301,7 @@ export interface ArrivalPage {
  */
 export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
   readonly identity: RegionIdentity;
+  readonly copySource: CopySource;
 
   /**
    * Takes a shard whose lease has expired by the database's clock, or that this process owns already.

@@ -135,6 +135,8 @@ const fixedLimits = {
   fetchEventsMax: 1000,
   /** Bytes in one response when a region fetches missing events from another. */
   fetchBytesMax: 2 * mebibyte,
+  /** Rows in one response when a region copies the database of another. Twice as much must fit into a message. */
+  copyPageBytesMax: 4 * mebibyte,
   /** A longer session token is replaced by one that covers all events stored in the region (PROTOCOL §7). */
   sessionTokenBytesMax: 2048,
   /** Cache of verified session tokens. The value holds the tokens of a few thousand active clients. */

@@ -1,4 +1,5 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
+import type { CopyProgress, Snapshot, StreamHead } from '@atoll/core/lifecycle/copy-progress.js';
 
 /** What the database of a region says about itself. */
 export interface DatabaseState {
@@ -14,10 +15,13 @@ export interface DatabaseState {
   readonly renewals: number;
   /** Why the region cannot continue with this database. */
   readonly loss: string | undefined;
+  /** See `CopyTarget`. */
+  readonly isCopying: boolean;
 }
 
 /** Decides which database a region uses. All methods throw `LogUnavailable`. */
 export interface RegionDatabase {
+  readonly copy: CopyTarget;
   /** Reads the state over a new connection. */
   read(): Promise<DatabaseState>;
   /**
@@ -33,7 +37,97 @@ export interface RegionDatabase {
    * Gives the database a new actor, which has to join in all shards. The processes that use it stop.
    *
    * @param replaces all earlier actors of the region
-   * @returns `false` if the region uses another actor by now
+   * @returns `false` if the region uses another actor by now, or the database copies
    */
   replaceActor(replaces: readonly Actor[]): Promise<boolean>;
+}
+
+/** What one step of a copy stores, in one transaction. */
+export interface CopyStep {
+  readonly progress: CopyProgress;
+  /** Deletes what earlier steps have stored: the pages of tables, or also the events. */
+  readonly discards?: 'tables' | 'all';
+  /** Each from `EventRows`. `proof` becomes that of its last event. */
+  readonly events?: readonly { readonly rows: string; readonly proof?: Uint8Array | undefined }[];
+  /** From `TableRows`. */
+  readonly tables?: string;
+}
+
+/** An empty database that copies another one. Any process can do the next step. All methods throw `LogUnavailable`. */
+export interface CopyTarget {
+  /**
+   * From now on no process takes a shard over or commits, and the region counts as stopped.
+   *
+   * @returns `false` if the database stores events, or copies already
+   */
+  begin(progress: CopyProgress): Promise<boolean>;
+  /** `steps` counts the stored steps. `undefined` if the database does not copy. */
+  read(): Promise<{ readonly steps: number; readonly progress: CopyProgress } | undefined>;
+  /** @returns `false`, and stores nothing, unless exactly `steps` steps are stored */
+  store(steps: number, step: CopyStep): Promise<boolean>;
+  /**
+   * Makes the copy the database of this region, with a new actor. The processes that use it stop.
+   *
+   * @param replaces as for `replaceActor`. Absent: the database is new, and is checked as such
+   * @returns `false` as `store` does
+   */
+  finish(steps: number, replaces: readonly Actor[] | undefined): Promise<boolean>;
+}
+
+/** A database that other regions copy. Only an adapter of the same format can read its rows. All methods throw `LogUnavailable`. */
+export interface CopySource {
+  /** Stands for the schema and the number of shards. */
+  readonly format: string;
+  /**
+   * Keeps the present state for a region, in place of an earlier one. All processes can read it. It ends with this process, with the
+   * database server, and when it was not read for a minute.
+   */
+  openSnapshot(region: string): Promise<Snapshot>;
+  closeSnapshot(region: string): Promise<void>;
+  /**
+   * Reads the present state, or a snapshot. It throws while it is not certain that the database has all its commits.
+   *
+   * @returns `undefined` if the snapshot has ended
+   */
+  read<T>(snapshot: string | undefined, work: (reader: CopyReader) => Promise<T>): Promise<T | undefined>;
+}
+
+export interface CopyReader {
+  /** Of all streams with stored events, by shard. */
+  heads(): Promise<readonly StreamHead[]>;
+  /** The events of a range that are not deleted. At least one, if there is any. */
+  events(range: CopiedRange): Promise<EventRows>;
+  /**
+   * The next page of all other tables, and of the numbers of deleted events. Only from a snapshot. It has about `bytesMax`, or one row.
+   *
+   * @param after `TableRows.next` of the page before
+   */
+  tables(after: string | undefined, bytesMax: number): Promise<TableRows>;
+}
+
+/** The events `from` to `upTo` of a stream, until there are `limit` of them or `bytesMax`. */
+export interface CopiedRange {
+  readonly shard: number;
+  readonly actor: Actor;
+  readonly from: number;
+  readonly upTo: number;
+  readonly limit: number;
+  readonly bytesMax: number;
+}
+
+export interface EventRows {
+  /** Absent without events. */
+  readonly last?: { readonly seq: number; readonly hash: string };
+  readonly rows: string;
+  readonly count: number;
+  readonly bytes: number;
+  /** The hash of the event before the range, unless that is deleted. */
+  readonly previousHash?: string | undefined;
+}
+
+export interface TableRows {
+  readonly rows: string;
+  readonly count: number;
+  /** Absent on the last page. */
+  readonly next?: string | undefined;
 }

@@ -60,10 +60,7 @@ export interface ErasureRow {
 /** The part of `EventLog` that deletes old events. Methods throw `LogUnavailable`. */
 export interface RetentionLog {
   /** As `EventLog.states`, for bases. `undefined` for an entity that has all its events. */
-  bases(
-    entities: readonly EntityRef[],
-    bytesMaxEach: number,
-  ): Promise<readonly (string | null | undefined)[]>;
+  bases(entities: readonly EntityRef[], bytesMax: number): Promise<readonly (string | undefined)[]>;
   /**
    * Stores bases of different entities. With each it deletes its events, the conflicts that they resolved, and a checkpoint that is not
    * ahead of it, and raises the last deleted numbers. A change has no effect if the stored base is neither the earlier nor the new one.

@@ -81,6 +81,12 @@ const lastSeqs = list(pair(actor, count()), actorsMax * regionsMax);
 const removed = list(pair(region, list(actor, actorsMax)), regionsMax);
 const renewals = object({ actor, count: count(), signature: text(100) });
 
+const streamHeads = list(object({ shard, actor, seq: count(), hash: text(64) }), actorsMax * shardsMax);
+/** Only the adapter of the database reads it. The size of a message limits it. */
+const opaque = text(Number.MAX_SAFE_INTEGER);
+/** `format`: see `CopySource`. `source`: the database of which the asking region has pages. */
+const copy = { format: text(100), source: orNull(actor) };
+
 /** A formatted dot. */
 const proposal = text(200);
 
@@ -139,6 +145,12 @@ const request = variants({
   types: { names: list(declaredName, 10_000) },
   /** Asks what the region knows about the databases of the asking region. */
   database: {},
+  /** The steps of a region that copies the database, see `CopyStage`. `heads`: how far it has the streams. */
+  'copy-events': { ...copy, snapshot: orNull(text(200)), heads: streamHeads, fromShard: shard },
+  'open-snapshot': copy,
+  /** `offset`: the characters of this page that it has. */
+  'copy-tables': { ...copy, snapshot: text(200), after: orNull(opaque), offset: count() },
+  'close-snapshot': copy,
   /** Strong reads from all shards that one region leads, or that one process of this region owns. */
   read: { reads: list(shardRead, shardsMax), mayForward: flag, waitMillis },
 });
@@ -197,10 +209,13 @@ const response = variants({
   /**
    * `streams`: the last stored event of each stream that a database of the asking region has created, or that has ended. `end`: the
    * last one that any region had when they continued without that database. `succession`: the latest one that was accepted.
-   * `isStopped`: the database of the responding region lacks commits itself.
+   * `isStopped`: the database of the responding region lacks commits itself. `isJoining`: it may lack events. `deleted`: the last
+   * deleted event of each stream.
    */
   database: {
     isStopped: optional(flag),
+    isJoining: optional(flag),
+    deleted: optional(list(object({ shard, actor, seq: count() }), actorsMax * shardsMax)),
     streams: list(
       object({ shard, actor, seq: count(), hash: text(64), end: optional(count()) }),
       actorsMax * shardsMax,
@@ -211,6 +226,19 @@ const response = variants({
     succession: orNull(succession),
     removed,
   },
+  /** See `CopiedEvents` and `CopyStep`. */
+  'copied-events': {
+    source: actor,
+    parts: list(object({ rows: opaque, proof: optional(text(1_000)) }), 1_000),
+    heads: streamHeads,
+    events: count(),
+    eventsLeft: count(),
+    nextShard: orNull(shard),
+  },
+  snapshot: { id: text(200), rows: count() },
+  /** See `TableRows`. `isCut`: `rows` is only a part, and the rest has to be requested. */
+  'copied-tables': { rows: opaque, count: count(), next: orNull(opaque), isCut: flag },
+  'snapshot-closed': {},
   /** The first of the requested types, in order; the others did not fit into the response and have to be requested again. */
   types: { types: list(typeDescription, 10_000) },
   values: { shards: list(shardValues, shardsMax) },

@@ -1,3 +1,4 @@
+import { DatabaseCopy } from '../lifecycle/copy/database-copy.js';
 import { DatabaseGuard } from '../lifecycle/database-guard.js';
 import { JoinCommand } from '../lifecycle/join-command.js';
 import type { GuardedPorts, RegionProcessConfig } from '../ports/region-ports.js';
@@ -29,14 +30,21 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
     lifecycle,
     lostCommits,
   };
+  const copy = new DatabaseCopy({
+    ...shared,
+    target: ports.database.copy,
+    format: log.copySource.format,
+    timing: config.timing,
+  });
   const guard = new DatabaseGuard({
     ...shared,
+    copy,
     forks: process.forkCheck,
     renewals: () => process.renewals,
     start: () => process.start(),
     stop: () => process.stop(),
   });
-  const joinCommand = new JoinCommand({ ...shared, guard });
+  const joinCommand = new JoinCommand({ ...shared, copy, guard });
   return {
     process,
     join: (apply, statement) => joinCommand.run(apply, statement),

@@ -48,7 +48,7 @@ export interface StatusReaderParts {
   readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
   readonly staleness: Pick<Staleness, 'age' | 'since'>;
   readonly processRequests: Pick<ProcessRequests, 'one'>;
-  readonly lifecycle: Pick<RegionLifecycle, 'state' | 'refusal'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state' | 'refusal'>;
   readonly forks: Pick<Forks, 'lastFound'>;
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
 }
@@ -130,7 +130,7 @@ export class StatusReader {
 
   private get isReplicating(): boolean {
     const { state } = this.parts.lifecycle;
-    return state.name === 'checking' ? state.isRunning : state.name !== 'stopped';
+    return state.name === 'checking' ? state.isRunning : !this.parts.lifecycle.isStopped;
   }
 
   private isIsolated(): boolean | null {

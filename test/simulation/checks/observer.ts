@@ -183,6 +183,17 @@ export class Observer {
     this.isForked = true;
   }
 
+  /** A copy shows what its source had applied, without a commit. */
+  databaseCopied(region: string): void {
+    const { memory } = this.world.database(region);
+    this.world.tally('database copied');
+    for (const { entity, state } of memory.entities.values())
+      this.oracle.recordShown(region, entity, seenOf(state));
+    for (const [shard, { unapplied }] of memory.shards.entries())
+      for (const row of unapplied.values())
+        if (!isAwaited(row)) this.unawaited.add(`${region} ${formatDot(row.dot, shard)}`);
+  }
+
   /** Whether the database of a region lacks commits, and has not continued or joined since. */
   wasRestored(region: string): boolean {
     const { memory } = this.world.database(region);

@@ -5,7 +5,7 @@ import {
   type RegionIdentity,
   type ShardCommit,
 } from '@atoll/engine/ports/event-log.js';
-import type { RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import type { CopySource, RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
@@ -48,6 +48,8 @@ export interface SimDatabase {
   readonly deleted: DeletedEvents;
   /** Called when a process decides that the database lacks nothing. */
   readonly confirmed: () => void;
+  /** Called when the database has become a copy of another one. */
+  readonly copied: () => void;
 }
 
 /** Longest delay of a commit whose response was lost. */
@@ -56,6 +58,7 @@ const lateCommitMillisMax = 400;
 /** The in-memory event log with latency, outages, and commits of unknown outcome. */
 export class SimLog implements EventLog {
   readonly identity: RegionIdentity;
+  readonly copySource: CopySource;
   private connected: {
     readonly memory: MemoryDatabase;
     readonly log: MemoryEventLog;
@@ -69,11 +72,19 @@ export class SimLog implements EventLog {
   ) {
     this.identity = database.memory.identity;
     this.connected = this.connect();
+    this.copySource = {
+      format: this.inner.copySource.format,
+      openSnapshot: (region) => this.call(() => this.inner.copySource.openSnapshot(region)),
+      closeSnapshot: (region) => this.call(() => this.inner.copySource.closeSnapshot(region)),
+      read: (snapshot, work) => this.call(() => this.inner.copySource.read(snapshot, work)),
+    };
   }
 
   private connect(): SimLog['connected'] {
     const { memory, newActor } = this.database;
-    return { memory, log: new MemoryEventLog(memory), database: new MemoryRegionDatabase(memory, newActor) };
+    const log = new MemoryEventLog(memory);
+    log.copySource.isAlive = () => this.life.isAlive;
+    return { memory, log, database: new MemoryRegionDatabase(memory, newActor) };
   }
 
   private get inner(): MemoryEventLog {
@@ -81,6 +92,17 @@ export class SimLog implements EventLog {
   }
 
   readonly regionDatabase: RegionDatabase = {
+    copy: {
+      begin: (progress) => this.call(() => this.connected.database.copy.begin(progress)),
+      read: () => this.call(() => this.connected.database.copy.read()),
+      store: (...args) => this.call(() => this.connected.database.copy.store(...args)),
+      finish: (...args) =>
+        this.call(async () => {
+          const isFinished = await this.connected.database.copy.finish(...args);
+          if (isFinished) this.database.copied();
+          return isFinished;
+        }),
+    },
     read: () => this.call(() => this.connected.database.read()),
     confirm: (...args) =>
       this.call(async () => {

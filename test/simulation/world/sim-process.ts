@@ -67,6 +67,7 @@ const tightLimits: Partial<Limits> = {
   publishWindowEventsMax: 12,
   checkpointEvents: 3,
   rebuildEventsMax: 6,
+  copyPageBytesMax: 256 * 1024,
 };
 
 const stopMillisMax = 500;

@@ -348,6 +348,7 @@ export class SimWorld {
         committed: (memory, parts) => this.observer.committed(memory, parts),
       deleted: this.observer.deleted,
         confirmed: () => this.observer.databaseConfirmed(region),
+        copied: () => this.observer.databaseCopied(region),
       },
     };
     return site;

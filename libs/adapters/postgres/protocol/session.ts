@@ -11,7 +11,8 @@ import { withTimeout } from '../../system/with-timeout.js';
 import { literal } from '../sql-text.js';
 import { BinaryQuery, type ParameterWriter, type Row, type Statement } from './binary-query.js';
 
-export type TransactionMode = 'read committed' | 'repeatable read read only';
+/** `snapshot`: read only, in the snapshot that another transaction has exported under this name. */
+export type TransactionMode = 'read committed' | 'repeatable read read only' | { readonly snapshot: string };
 
 /** Checks a new connection before its first use. @throws DatabaseRefused to reject it */
 export type ConnectionCheck = (client: pg.ClientBase) => Promise<void>;
@@ -119,7 +120,8 @@ function applySettings(settings: Readonly<Record<string, string>>, scope: 'sessi
 }
 
 function beginSql(mode: TransactionMode): string {
-  return `begin isolation level ${mode}`;
+  if (typeof mode === 'string') return `begin isolation level ${mode}`;
+  return `${beginSql('repeatable read read only')}; set transaction snapshot ${literal(mode.snapshot)}`;
 }
 
 class DirectSession implements Session {

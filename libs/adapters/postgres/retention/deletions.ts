@@ -3,7 +3,6 @@ import type { EntityRef } from '@atoll/core/events/event.js';
 import type { BaseChange, LastDeleted, OwnedShard } from '@atoll/engine/ports/retention-log.js';
 import { readDot } from '../actors.js';
 import type { Connections } from '../connections.js';
-import { readStatesWith } from '../entity-reads.js';
 import { isServerChecked } from '../ownership.js';
 import { int8Array, textArray } from '../protocol/binary-array.js';
 import type { Statement } from '../protocol/binary-query.js';
@@ -15,18 +14,29 @@ export const isOwner = `(${isServerChecked}
 const readBases: Statement = {
   name: 'atoll_bases',
   text: `
-    select wanted.at, case when octet_length(base.state) <= $3::int4 then base.state end
-    from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
-    join atoll.base on base.entity_type = wanted.type and base.entity_id = wanted.id`,
-  binaryColumns: [false, true],
+    select state
+    from (
+      select wanted.at, base.state,
+             sum(octet_length(base.state)) over (order by wanted.at rows between unbounded preceding and 1 preceding) as before
+      from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
+      left join atoll.base on base.entity_type = wanted.type and base.entity_id = wanted.id
+    ) as found
+    where coalesce(before, 0) < $3::int8
+    order by at`,
+  binaryColumns: [true],
 };
 
-export function bases(
+export async function bases(
   connections: Connections,
   entities: readonly EntityRef[],
-  bytesMaxEach: number,
-): Promise<readonly (string | null | undefined)[]> {
-  return readStatesWith(connections, readBases, { entities, bytesMaxEach });
+  bytesMax: number,
+): Promise<readonly (string | undefined)[]> {
+  const rows = await connections.run(readBases, [
+    textArray(entities.map(({ type }) => type)),
+    textArray(entities.map(({ id }) => id)),
+    Math.min(bytesMax, Number.MAX_SAFE_INTEGER),
+  ]);
+  return rows.map(([state]) => (state as string | null) ?? undefined);
 }
 
 /** @param rows a query for `actor`, `entity_type`, `seq` and `until_millis` */
