@@ -240,7 +240,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     httpStatus: 410,
     grpcStatus: 'OUT_OF_RANGE',
     title: 'The history was deleted',
-    meaning: 'This region has deleted events that the earlier value needs. The detail says how far back it can be read.',
+    meaning:
+      'This region has deleted events that the earlier value needs. The detail says how far back it can be read.',
     whatToDo: 'Choose a later time or event, or ask a region that keeps a longer history.',
   },
   position_expired: {

@@ -373,8 +373,17 @@ export type VerifyRequest = z.output<typeof verifyRequest>;
 export const repairRequest = z
   .strictObject({
     entity: z.strictObject({ type: typeName, id: entityId }).optional(),
-    events: z.array(z.string().max(200)).max(repairEventsMax).default([]).meta({ description: 'The events that a verification has named' }),
-    from: z.string().min(1).max(64).optional().meta({ description: 'The region to trust where no hash proves an event or a base' }),
+    events: z
+      .array(z.string().max(200))
+      .max(repairEventsMax)
+      .default([])
+      .meta({ description: 'The events that a verification has named' }),
+    from: z
+      .string()
+      .min(1)
+      .max(64)
+      .optional()
+      .meta({ description: 'The region to trust where no hash proves an event or a base' }),
     dryRun,
   })
   .meta({ id: 'RepairRequest' });

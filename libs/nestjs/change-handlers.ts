@@ -142,7 +142,9 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
 
   private async follow({ type, label, key, positions, call }: Handler, after: string): Promise<void> {
     const onExpired = (): void =>
-      this.logger.warn(`${label} gets all entities again, because changes after its position were deleted. It misses deletes`);
+      this.logger.warn(
+        `${label} gets all entities again, because changes after its position were deleted. It misses deletes`,
+      );
     const feed = this.atoll
       .session()
       .entities(type as never)

@@ -135,7 +135,10 @@ export function entity<
   if (historyDays !== undefined) checkHistoryDays(historyDays);
   const { expires = false } = options;
   if (typeof expires !== 'boolean' || (expires && historyDays === undefined))
-    throw new DeclarationError('invalid_options', 'expires must be true or false, and true needs historyDays');
+    throw new DeclarationError(
+      'invalid_options',
+      'expires must be true or false, and true needs historyDays',
+    );
   if (partitionBy !== undefined && !isSeparator(partitionBy.idBefore)) {
     throw new DeclarationError(
       'invalid_options',

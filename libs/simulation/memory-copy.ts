@@ -161,7 +161,6 @@ export class MemoryCopyTarget implements CopyTarget {
     }
     const own = { identity, indexes, indexBuildStep, serverStart, renewals: 0, copying: undefined };
     Object.assign(database, tables, own);
-    database.consumerOffsets.clear();
     database.replaceActor(this.newActor(), replaces);
     return true;
   }

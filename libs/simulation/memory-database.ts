@@ -199,12 +199,15 @@ export class MemoryDatabase {
     return [...this.types.values()].every((stored) => {
       const type = types.get(stored.name);
       const differences = findIncompatibilities(stored, type && describeType(type));
-      return !differences.some(({ field }) => hasFinalField(stored, field) || this.hasApplied(stored.name, field));
+      return !differences.some(
+        ({ field }) => hasFinalField(stored, field) || this.hasApplied(stored.name, field),
+      );
     });
   }
 
   private hasApplied(type: string, field: string | undefined): boolean {
-    if (field === undefined && [...this.bases.values()].some(({ entity }) => entity.type === type)) return true;
+    if (field === undefined && [...this.bases.values()].some(({ entity }) => entity.type === type))
+      return true;
     return this.shards.some(({ events, discarded, unapplied }) =>
       [...events.values()].flat().some((record) => {
         const key = dotKey(record);

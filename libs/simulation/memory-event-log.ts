@@ -389,9 +389,16 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
   }
 
-  async entityRows(type: string, from: string, limit: number, bytesMax: number): Promise<readonly EntityRow[]> {
+  async entityRows(
+    type: string,
+    from: string,
+    limit: number,
+    bytesMax: number,
+  ): Promise<readonly EntityRow[]> {
     const { entities, bases } = this.database;
-    const withoutRow = [...bases].flatMap(([key, { entity }]) => (entities.has(key) ? [] : [{ entity, shard: 0, state: '', value: null }]));
+    const withoutRow = [...bases].flatMap(([key, { entity }]) =>
+      entities.has(key) ? [] : [{ entity, shard: 0, state: '', value: null }],
+    );
     const page = [...entities.values(), ...withoutRow]
       .filter(({ entity }) => entity.type === type && compareUtf8(entity.id, from) >= 0)
       .sort((a, b) => compareUtf8(a.entity.id, b.entity.id))
@@ -424,7 +431,8 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     const { entities, bases, checkpoints } = this.database;
     const { ownerEpoch, batch } = this.database.shard(shard);
     const key = entityKey(entity);
-    if (ownerEpoch !== fence.ownerEpoch || batch !== fence.batch || bases.get(key)?.state !== baseBefore) return false;
+    if (ownerEpoch !== fence.ownerEpoch || batch !== fence.batch || bases.get(key)?.state !== baseBefore)
+      return false;
     if (base) bases.set(key, { entity, shard, ...base });
     checkpoints.delete(key);
     if (row) entities.set(key, { entity, shard, ...row });

@@ -18,11 +18,16 @@ import { findSeq, type MemoryDatabase, type ShardTable } from './memory-database
 export class MemoryRetention implements RetentionLog {
   constructor(protected readonly database: MemoryDatabase) {}
 
-  async bases(entities: readonly EntityRef[], bytesMaxEach: number): ReturnType<RetentionLog['bases']> {
-    return entities.map((entity) => {
+  async bases(entities: readonly EntityRef[], bytesMax: number): ReturnType<RetentionLog['bases']> {
+    const found: (string | undefined)[] = [];
+    let bytes = 0;
+    for (const entity of entities) {
       const state = this.database.bases.get(entityKey(entity))?.state;
-      return state !== undefined && Buffer.byteLength(state) > bytesMaxEach ? null : state;
-    });
+      found.push(state);
+      bytes += Buffer.byteLength(state ?? '');
+      if (bytes >= bytesMax) break;
+    }
+    return found;
   }
 
   async deleteEvents(owner: OwnedShard, changes: readonly BaseChange[]): Promise<number> {

@@ -23,7 +23,7 @@ export async function deleteAppliedEvents(log: EventLog, type: string): Promise<
     const ids = await Promise.all(streams.map((stream) => log.entitiesIn(stream, type)));
     const changes = [...new Set(ids.flat())].map(async (id) => {
       const entity = { type, id };
-      const state = parseJson((await log.states([entity], 1e9))[0] ?? '') as JsonObject;
+      const state = parseJson((await log.states([entity], 1e9))[0]?.state ?? '') as JsonObject;
       const known = state['seen'] as Json;
       const { length: events } = await log.entityEvents(entity, shard, emptyVector);
       const base = canonicalText({ known, state, untilMillis: 1 });

@@ -30,7 +30,8 @@ interface RegionErasures {
   readonly error?: string;
 }
 
-const remainsNote = 'Each region deletes the stored events after 7 days. For Kafka and backups, see docs/reference/erasure.md';
+const remainsNote =
+  'Each region deletes the stored events after 7 days. For Kafka and backups, see docs/reference/erasure.md';
 
 export function addEraseCommand(program: Command, invocation: Invocation): void {
   addEndpointOptions(

@@ -8,7 +8,12 @@ import {
   type VerificationFinding,
   type VerificationResult,
 } from '@atoll/client/admin';
-import { addEndpointOptions, chooseRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
+import {
+  addEndpointOptions,
+  chooseRegion,
+  connectRegions,
+  type EndpointFlags,
+} from '../commands/endpoints.js';
 import type { Invocation } from '../commands/invocation.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
@@ -41,17 +46,23 @@ export function addVerifyCommand(program: Command, invocation: Invocation): void
   addEndpointOptions(
     program
       .command('verify')
-      .description('compare the entities of all regions; exits with 1 if they differ, with 5 if it is incomplete')
+      .description(
+        'compare the entities of all regions; exits with 1 if they differ, with 5 if it is incomplete',
+      )
       .argument('[type]', 'only entities of this type')
       .argument('[id]', 'only this entity'),
   )
     .option('--deep', 'also check every event, and replay every entity')
     .option('--repair', 'fetch damaged events, and rebuild the entities that differ; needs the role admin')
-    .option('--apply', 'with --repair: make the change, and verify again; without it, only show what would change')
+    .option(
+      '--apply',
+      'with --repair: make the change, and verify again; without it, only show what would change',
+    )
     .option('--from <region>', 'with --repair: trust this region where no hash proves an event or a base')
     .action((type: string | undefined, id: string | undefined, flags: VerifyFlags) =>
       invocation.run(async (output) => {
-        if (!flags.repair && (flags.apply || flags.from !== undefined)) throw usage('--apply and --from need --repair');
+        if (!flags.repair && (flags.apply || flags.from !== undefined))
+          throw usage('--apply and --from need --repair');
         const regions = await connectRegions(flags);
         const region = chooseRegion(regions, flags.region);
         const compare = (): Promise<VerificationResult> => {
@@ -70,7 +81,10 @@ export function addVerifyCommand(program: Command, invocation: Invocation): void
         }
         const result = flags.apply && repairs.length > 0 ? await compare() : found;
         output.answer({ ...result, ...(flags.repair && { repairs }) }, () => {
-          for (const one of repairs) output.say(`${describe(one)}: ${one.state}${one.reason === null ? '' : `, because ${one.reason}`}`);
+          for (const one of repairs)
+            output.say(
+              `${describe(one)}: ${one.state}${one.reason === null ? '' : `, because ${one.reason}`}`,
+            );
           show(output, repairs.length > 0 && !flags.apply ? { ...result, findings: [] } : result);
           if (repairs.length > 0 && !flags.apply) output.say(dryRunNote);
         });
@@ -89,9 +103,15 @@ async function repairIn(
   if (!region) return { state: 'refused', reason: `the command has no endpoint of ${finding.region}` };
   if (from === finding.region && finding.cause === 'result') return { state: 'sound', reason: null };
   try {
-    return await repair(region, finding, { from: from === finding.region ? undefined : from, dryRun: apply !== true });
+    return await repair(region, finding, {
+      from: from === finding.region ? undefined : from,
+      dryRun: apply !== true,
+    });
   } catch (error) {
-    const isOfEntity = error instanceof RequestRefused && error.code !== 'permission_denied' && error.code !== 'invalid_request';
+    const isOfEntity =
+      error instanceof RequestRefused &&
+      error.code !== 'permission_denied' &&
+      error.code !== 'invalid_request';
     if (isOfEntity || error instanceof NoResponse) return { state: 'refused', reason: error.message };
     throw error;
   }

@@ -87,7 +87,9 @@ export function RegionsPage({ types, regions, processes, pid, canOperate }: Regi
 
 /** The verification that has ended last, in any region. */
 function LastRun({ view }: { readonly view: RegionsView }) {
-  const runs = [...view.answers.value].flatMap(([region, { verification }]) => (verification?.last ? [{ region, ...verification.last }] : []));
+  const runs = [...view.answers.value].flatMap(([region, { verification }]) =>
+    verification?.last ? [{ region, ...verification.last }] : [],
+  );
   const [last] = runs.sort((a, b) => b.endedAt.localeCompare(a.endedAt));
   if (last === undefined)
     return (
@@ -96,11 +98,13 @@ function LastRun({ view }: { readonly view: RegionsView }) {
       </p>
     );
   const { region, endedAt, deep, complete, entities, findings } = last;
-  const outcome = findings > 0 ? `Different: ${formatCount(findings)} wrong` : complete ? 'Equal' : 'Incomplete';
+  const outcome =
+    findings > 0 ? `Different: ${formatCount(findings)} wrong` : complete ? 'Equal' : 'Incomplete';
   return (
     <>
       <p>
-        {outcome}. {region} has {deep ? 'replayed' : 'compared'} {formatEntities(entities)}, {formatAge(view.atMillis.value - Date.parse(endedAt))} ago.
+        {outcome}. {region} has {deep ? 'replayed' : 'compared'} {formatEntities(entities)},{' '}
+        {formatAge(view.atMillis.value - Date.parse(endedAt))} ago.
       </p>
       {findings > 0 && <Runbook name="atoll-regions-differ" />}
     </>

@@ -413,7 +413,8 @@ export const settingDefinitions = {
     env: 'ATOLL_VERIFY_INTERVAL_SECONDS',
     example: '86400',
     schema: wholeNumber(0, 30 * 86_400).default(86_400),
-    description: 'Pause between two deep verifications in the background. They never repair. 0: there are none',
+    description:
+      'Pause between two deep verifications in the background. They never repair. 0: there are none',
   },
   memoryMebibytes: {
     env: 'ATOLL_MEMORY_MEBIBYTES',

@@ -25,7 +25,11 @@ export function engineConfigOf(
     strongMembers: strongMembersOf(settings, allRegions),
     preferredLeader: settings.preferredLeader,
     limits: limitsOf(settings),
-    timing: { ...timingDefault, mutationRetentionMillis: settings.mutationRetentionHours * hourMillis, verifyMillis: settings.verifyIntervalSeconds * 1_000 },
+    timing: {
+      ...timingDefault,
+      mutationRetentionMillis: settings.mutationRetentionHours * hourMillis,
+      verifyMillis: settings.verifyIntervalSeconds * 1_000,
+    },
   };
 }
 
@@ -33,7 +37,9 @@ export function engineConfigOf(
 function checkHistories({ mutationRetentionHours }: Settings, types: EntityTypes): void {
   for (const { name, historyDays = Infinity } of types.values()) {
     if (historyDays !== Infinity)
-      throw new SettingsError(`${name} has historyDays, which this release does not support yet; leave it out`);
+      throw new SettingsError(
+        `${name} has historyDays, which this release does not support yet; leave it out`,
+      );
     if (24 * historyDays > mutationRetentionHours) continue;
     throw new SettingsError(
       `historyDays of ${name} is ${historyDays}, and must be longer than ATOLL_MUTATION_RETENTION_HOURS, which is ${mutationRetentionHours}`,

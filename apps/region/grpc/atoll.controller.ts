@@ -445,7 +445,9 @@ export class AtollGrpcController {
 
   @GrpcMethod('Atoll')
   repair(request: object, metadata: Metadata, call: GrpcCall) {
-    return this.report(metadata, call, async (context) => this.api.repair(context, validate(requests.repairRequest, request, '')));
+    return this.report(metadata, call, async (context) =>
+      this.api.repair(context, validate(requests.repairRequest, request, '')),
+    );
   }
 
   @GrpcMethod('Atoll')

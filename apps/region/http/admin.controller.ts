@@ -251,7 +251,10 @@ export class AdminController {
     response: responses.repair,
     errors: ['unknown_type', 'precondition_failed'],
   })
-  repair(@ValidHeaders() request: RequestContext, @ValidBody(repairRequest) body: z.output<typeof repairRequest>) {
+  repair(
+    @ValidHeaders() request: RequestContext,
+    @ValidBody(repairRequest) body: z.output<typeof repairRequest>,
+  ) {
     return this.api.repair(request, body);
   }
 

@@ -15,7 +15,14 @@ import type {
   TypesResponse,
   VerificationResponse,
 } from '@atoll/api/admin-responses.js';
-import type { EraseRequest, HandoverRequest, MembersRequest, MoveTypeRequest, RepairRequest, VerifyRequest } from '@atoll/api/requests.js';
+import type {
+  EraseRequest,
+  HandoverRequest,
+  MembersRequest,
+  MoveTypeRequest,
+  RepairRequest,
+  VerifyRequest,
+} from '@atoll/api/requests.js';
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { formatEpoch, noEpoch } from '@atoll/core/consensus/epoch.js';
 import { mayLead, type MemberChange, type Membership } from '@atoll/core/consensus/membership.js';
@@ -335,7 +342,10 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
       });
     },
 
-    repair(request: RequestContext, { entity, events, from, dryRun }: RepairRequest): Promise<Result<RepairResponse>> {
+    repair(
+      request: RequestContext,
+      { entity, events, from, dryRun }: RepairRequest,
+    ): Promise<Result<RepairResponse>> {
       const target = { ...entity, events: events.join(' '), from };
       return audited(request, { action: 'Repair', target, dryRun }, async () => {
         const { reason = null, ...result } = await service.repair({ entity, events, from, dryRun });

@@ -157,7 +157,13 @@ export async function rangeBytes(connections: Connections, of: EventRange): Prom
   return rows.filter((row, index) => Number(row.at(-1)) === of.from + index).map(readEventBytes);
 }
 
-export function parametersOfRange({ shard, actor, from, limit, bytesMax }: EventRange): readonly ParameterWriter[] {
+export function parametersOfRange({
+  shard,
+  actor,
+  from,
+  limit,
+  bytesMax,
+}: EventRange): readonly ParameterWriter[] {
   return [
     (to) => to.int16(shard),
     (to) => to.text(actor, 'utf8'),

@@ -403,12 +403,18 @@ export class PostgresEventLog implements EventLog {
 
   // Verification
 
-  readonly entityRows: EventLog['entityRows'] = (...args) => mapErrors(verificationRows.entityRows(this.pools.reads, ...args));
-  readonly eventRows: EventLog['eventRows'] = (...args) => mapErrors(verificationRows.eventRows(this.pools.reads, ...args));
-  readonly verificationRecord: EventLog['verificationRecord'] = (...args) => mapErrors(verificationRows.record(this.pools.reads, ...args));
-  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) => mapErrors(verificationRows.saveRecord(this.pools.reads, ...args));
-  readonly restoreEvent: EventLog['restoreEvent'] = (...args) => mapErrors(repairs.restoreEvent(this.pools.reads, ...args));
-  readonly replaceEntity: EventLog['replaceEntity'] = (...args) => mapErrors(repairs.replaceEntity(this.pools.reads, ...args));
+  readonly entityRows: EventLog['entityRows'] = (...args) =>
+    mapErrors(verificationRows.entityRows(this.pools.reads, ...args));
+  readonly eventRows: EventLog['eventRows'] = (...args) =>
+    mapErrors(verificationRows.eventRows(this.pools.reads, ...args));
+  readonly verificationRecord: EventLog['verificationRecord'] = (...args) =>
+    mapErrors(verificationRows.record(this.pools.reads, ...args));
+  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) =>
+    mapErrors(verificationRows.saveRecord(this.pools.reads, ...args));
+  readonly restoreEvent: EventLog['restoreEvent'] = (...args) =>
+    mapErrors(repairs.restoreEvent(this.pools.reads, ...args));
+  readonly replaceEntity: EventLog['replaceEntity'] = (...args) =>
+    mapErrors(repairs.replaceEntity(this.pools.reads, ...args));
 
   // Conflicts
 

@@ -1,4 +1,8 @@
-import type { LastVerificationResponse, RepairResponse, VerificationResponse } from '@atoll/api/admin-responses.js';
+import type {
+  LastVerificationResponse,
+  RepairResponse,
+  VerificationResponse,
+} from '@atoll/api/admin-responses.js';
 import { repairEventsMax } from '@atoll/api/limits.js';
 import type { AdminClient } from './operations.js';
 
@@ -37,7 +41,11 @@ export async function verify(
   let entities = 0;
   let after: string | undefined;
   do {
-    const step: VerificationResponse = await region.post('/v1/admin/verify', { ...request, after }, { maxWaitMillis });
+    const step: VerificationResponse = await region.post(
+      '/v1/admin/verify',
+      { ...request, after },
+      { maxWaitMillis },
+    );
     for (const { event, ...finding } of step.findings) {
       const key = `${finding.region} ${finding.type}/${finding.id ?? event}`;
       const events = [...(findings.get(key)?.events ?? []), ...(event === null ? [] : [event])];

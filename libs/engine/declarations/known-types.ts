@@ -126,14 +126,17 @@ export class KnownTypes {
       if (!names.includes(name) || field.isFinal === true || isDisputed) return [];
       return [[name, { ...field, others: {}, isFinal: true }] as const];
     });
-    if (stored && fields.length > 0) await this.storeAndUse([{ ...stored, fields: Object.fromEntries(fields) }]);
+    if (stored && fields.length > 0)
+      await this.storeAndUse([{ ...stored, fields: Object.fromEntries(fields) }]);
   }
 
   /** Whether each of the regions has stored that the policy, which the type has for the field, is final. */
   isFinalIn(regions: readonly string[], type: EntityType, name: string): boolean {
     const { isFinal, revision = 0 } = type.fields.get(name) ?? {};
     const isConfirmed = (region: string): boolean =>
-      region === this.parts.region ? isFinal === true : this.finalIn.get(type.name)?.get(region)?.get(name) === revision;
+      region === this.parts.region
+        ? isFinal === true
+        : this.finalIn.get(type.name)?.get(region)?.get(name) === revision;
     return regions.every(isConfirmed);
   }
 

@@ -241,7 +241,12 @@ export class WorkQueue {
   }
 
   /** Queues a task. Resolves with its result after the commit of its batch. @throws OperatingError owner_moved */
-  task<T>(shard: number, run: (batch: ShardBatch) => T, subjects: TaskWork['subjects'], before?: TaskWork['before']): Promise<T> {
+  task<T>(
+    shard: number,
+    run: (batch: ShardBatch) => T,
+    subjects: TaskWork['subjects'],
+    before?: TaskWork['before'],
+  ): Promise<T> {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);
     if (!queues || this.closed)
@@ -257,7 +262,12 @@ export class WorkQueue {
   async betweenBatches(shard: number, work: () => Promise<void>): Promise<void> {
     let done: Promise<void> | undefined;
     const before = (): Promise<void> => (done ??= work()).catch(() => undefined);
-    await this.task(shard, () => undefined, () => [], before);
+    await this.task(
+      shard,
+      () => undefined,
+      () => [],
+      before,
+    );
     return done;
   }
 

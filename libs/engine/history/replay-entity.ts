@@ -38,7 +38,9 @@ export function replayEntity(
   context: RegionContext,
   logged: LoggedEntity,
   upTo: VersionVector,
-  { usesCheckpoint, base: given }: { readonly usesCheckpoint: boolean; readonly base?: Base } = { usesCheckpoint: true },
+  { usesCheckpoint, base: given }: { readonly usesCheckpoint: boolean; readonly base?: Base } = {
+    usesCheckpoint: true,
+  },
 ): Promise<EntityState> {
   const { type, entity, present } = logged;
   const readStored = eventsOf(context, logged);

@@ -24,7 +24,13 @@ import type {
   ShardOwner,
   UnappliedRow,
 } from './event-log.js';
-import type { RepairRequest, RepairResult, VerificationRequest, VerificationResults, VerificationStep } from './verification.js';
+import type {
+  RepairRequest,
+  RepairResult,
+  VerificationRequest,
+  VerificationResults,
+  VerificationStep,
+} from './verification.js';
 import type { DeploymentProblem } from './deployment-problems.js';
 import type { IndexProgress } from './entity-indexes.js';
 import type { ChangedPage, ChangedQuery, Moment } from './past.js';

@@ -83,7 +83,12 @@ export const verificationResponses = {
    */
   examined: {
     entities: list(
-      object({ replay: optional(digest), cause: optional(oneOf(...causes)), problem: optional(text(500)), absent: optional(logPlace) }),
+      object({
+        replay: optional(digest),
+        cause: optional(oneOf(...causes)),
+        problem: optional(text(500)),
+        absent: optional(logPlace),
+      }),
       suspectsMax,
     ),
   },

@@ -123,7 +123,14 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const retention = buildRetention(context, { owned, declarations, replication, ownCommands });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const queries = buildQueries(context, { antiEntropy, reads });
-  const verification = buildVerification(context, { owned, memory, history, replication, lifecycle: lifecycle.region, requests });
+  const verification = buildVerification(context, {
+    owned,
+    memory,
+    history,
+    replication,
+    lifecycle: lifecycle.region,
+    requests,
+  });
   const followedEvents = new FeedEventCache(context.limits.feedRingBytesMax);
   const writes = buildWrites(context, {
     lifecycle: lifecycle.region,
@@ -160,7 +167,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const typeAdmin = new TypeAdmin(context, { router });
   const escrowAdmin = new EscrowAdmin(context, { router, peerTracker });
   const removalAdmin = new RemovalAdmin(context, { router, peerTracker });
-  const repair = (request: RepairRequest) => Repair.run(context, { router, requests, serve: verification.serve }, request);
+  const repair = (request: RepairRequest) =>
+    Repair.run(context, { router, requests, serve: verification.serve }, request);
   const operations = new OperationsReader(context, {
     workQueue,
     requests,

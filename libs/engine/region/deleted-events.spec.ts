@@ -11,7 +11,9 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import type { Command } from '../ports/service.js';
 
 const fields = { count: counter() };
-const { entityTypes: types } = defineAtoll({ entities: { note: entityOf({ fields }), page: entityOf({ fields }) } });
+const { entityTypes: types } = defineAtoll({
+  entities: { note: entityOf({ fields }), page: entityOf({ fields }) },
+});
 const wait = { maxWaitMillis: 5_000 };
 const note = { type: 'note', id: 'a' };
 const page = { type: 'page', id: 'a' };
@@ -66,13 +68,17 @@ async function retryInBoth(world: MemoryWorld): Promise<void> {
 
 async function valueOf(world: MemoryWorld, atMillis?: number) {
   const us = world.region('us');
-  return (await world.run(atMillis === undefined ? us.read(note, wait) : us.readPast(note, { atMillis }, wait))).value;
+  return (
+    await world.run(atMillis === undefined ? us.read(note, wait) : us.readPast(note, { atMillis }, wait))
+  ).value;
 }
 
 /** The notices of a feed from the beginning, and the code of the error that has ended it. */
 async function follow(world: MemoryWorld, type: string) {
   const result: { notices: number; code?: string } = { notices: 0 };
-  const feed = world.region('us').changes({ type, after: 'beginning' }, async () => void (result.notices += 1));
+  const feed = world
+    .region('us')
+    .changes({ type, after: 'beginning' }, async () => void (result.notices += 1));
   feed.ended.catch((error: { code: string }) => (result.code = error.code));
   await world.clock.advance(1_000);
   feed.stop();
@@ -130,7 +136,11 @@ describe('a log that has lost an event', () => {
     await damage(world);
     const { actor } = world.databases.get('us')!.identity;
     const fetched = async (from: number) =>
-      (await world.run(world.region('us').handlers.fetch({ shard: 0, actor, from, limit: 99, bytesMax: 1e6 }))).events;
+      (
+        await world.run(
+          world.region('us').handlers.fetch({ shard: 0, actor, from, limit: 99, bytesMax: 1e6 }),
+        )
+      ).events;
     expect(await fetched(1)).toHaveLength(2);
     expect(await fetched(3)).toHaveLength(0);
   });

@@ -62,7 +62,13 @@ import type {
   EntityPage,
 } from '../ports/service.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
-import type { RepairRequest, RepairResult, VerificationRequest, VerificationResults, VerificationStep } from '../ports/verification.js';
+import type {
+  RepairRequest,
+  RepairResult,
+  VerificationRequest,
+  VerificationResults,
+  VerificationStep,
+} from '../ports/verification.js';
 import { decodeLocalMessage, encodeResponse } from '../protocol/messages.js';
 import { buildComponents, type Components } from './build-components.js';
 

@@ -84,7 +84,8 @@ export class PublishQueue {
   skip(run: PublishRun, seq: number): void {
     this.ended(run, run.to);
     const progress = this.current(run);
-    if (progress) progress.next = seq < run.to ? Math.min(progress.next, seq + 1) : Math.max(progress.next, seq + 1);
+    if (progress)
+      progress.next = seq < run.to ? Math.min(progress.next, seq + 1) : Math.max(progress.next, seq + 1);
   }
 
   failed(run: PublishRun): void {

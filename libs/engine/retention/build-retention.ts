@@ -17,7 +17,12 @@ export function buildRetention(
     declarations: { knownTypes },
     replication: { stable, peerTracker },
     ownCommands,
-  }: { readonly owned: OwnedShards; readonly declarations: Declarations; readonly replication: Replication; readonly ownCommands: OwnCommands },
+  }: {
+    readonly owned: OwnedShards;
+    readonly declarations: Declarations;
+    readonly replication: Replication;
+    readonly ownCommands: OwnCommands;
+  },
 ) {
   const marks = new Marks(context, stable);
   const bases = new EntityBases(context, knownTypes);

@@ -8,7 +8,14 @@ import { isErased } from '@atoll/core/entity/erasure.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
-import { decodeBase, emptyBase, encodeBase, findGap, keptEvents, type Base } from '@atoll/core/retention/base.js';
+import {
+  decodeBase,
+  emptyBase,
+  encodeBase,
+  findGap,
+  keptEvents,
+  type Base,
+} from '@atoll/core/retention/base.js';
 import type { KnownTypes } from '../declarations/known-types.js';
 import { checkReadable, checkReadableBase } from '../executor/readable-history.js';
 import { firstPageEvents } from '../history/entity-events.js';
@@ -33,9 +40,9 @@ interface StoredEntity {
   readonly base: Base;
 }
 
-/** Entities whose states are read together, and whose bases are written together. A larger state is read and written alone. */
+/** Limits of the entities whose states are read together, and whose bases are written together. */
 const entitiesAtOnce = 64;
-const sharedBytesMax = 32 * 1024;
+const bytesAtOnce = 2 * 1024 * 1024;
 
 /** Moves the bases of entities forward, and deletes their events (PROTOCOL §16). */
 export class EntityBases {
@@ -58,39 +65,31 @@ export class EntityBases {
     ids: readonly string[],
     target: BaseTarget,
   ): Promise<Obstacle | undefined> {
-    let obstacle: Obstacle | undefined;
-    for (let from = 0; from < ids.length; from += entitiesAtOnce) {
-      const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
-      const found = await this.advanceTogether(state, type, entities, { target, bytesMax: sharedBytesMax });
-      obstacle ??= found;
-    }
-    return obstacle;
-  }
-
-  private async advanceTogether(
-    state: ShardState,
-    type: EntityType,
-    entities: readonly EntityRef[],
-    { target, bytesMax }: { readonly target: BaseTarget; readonly bytesMax: number },
-  ): Promise<Obstacle | undefined> {
     const { log, telemetry } = this.context;
-    const states = await log.states(entities, bytesMax);
-    const bases = await log.bases(entities, bytesMax);
-    const changes: BaseChange[] = [];
     let obstacle: Obstacle | undefined;
-    for (const [index, entity] of entities.entries()) {
-      const [present, base] = [states[index], bases[index]];
-      // All its events were discarded.
-      if (present === undefined) continue;
-      const result =
-        present === null || base === null
-          ? await this.advanceTogether(state, type, [entity], { target, bytesMax: Infinity })
-          : await orDamage(() => this.nextBase(state, type, decode(type, entity, { present, base }), target));
-      if (result && 'cause' in result) obstacle ??= result;
-      else if (result) changes.push(result);
+    for (let from = 0; from < ids.length;) {
+      const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
+      const states = await log.states(entities, bytesAtOnce);
+      const bases = await log.bases(entities.slice(0, states.length), bytesAtOnce);
+      const changes: BaseChange[] = [];
+      for (const [index, entity] of entities.slice(0, bases.length).entries()) {
+        const [present, base] = [states[index]?.state, bases[index]];
+        // All its events were discarded.
+        if (present === undefined) continue;
+        const result = await orDamage(() =>
+          this.nextBase(state, type, decode(type, entity, { present, base }), target),
+        );
+        if (result && 'cause' in result) obstacle ??= result;
+        else if (result) changes.push(result);
+      }
+      if (changes.length > 0)
+        telemetry.count(
+          'events_deleted_total',
+          { type: type.name },
+          await log.deleteEvents(ownerOf(state), changes),
+        );
+      from += bases.length;
     }
-    if (changes.length > 0)
-      telemetry.count('events_deleted_total', { type: type.name }, await log.deleteEvents(ownerOf(state), changes));
     return obstacle;
   }
 
@@ -103,7 +102,8 @@ export class EntityBases {
   ): Promise<BaseChange | Obstacle | undefined> {
     const { entity, present, base: before } = stored;
     checkReadableBase(entity, before);
-    if (present.isOutdated) return { cause: 'policies', detail: `${entityKey(entity)} has a field with another policy` };
+    if (present.isOutdated)
+      return { cause: 'policies', detail: `${entityKey(entity)} has a field with another policy` };
     const current = { ...present, seen: intersection(present.seen, next) };
     const steps = advanceCheckpoint(type, before, { upTo, current, pending: [] }, firstPageEvents);
     let { known, untilMillis } = before;
@@ -115,7 +115,9 @@ export class EntityBases {
       const events = page.filter(({ dot, context }) => includes(next, dot) && covers(next, context));
       checkReadable(type, entity, events, present);
       // No policy reads an erased event, and its timestamp may be far ahead.
-      const counted = events.filter((event) => event.erasure !== undefined || !isErased(event, present.erased?.by));
+      const counted = events.filter(
+        (event) => event.erasure !== undefined || !isErased(event, present.erased?.by),
+      );
       const obstacle = await this.requireFinal(state, type, counted);
       if (obstacle) return obstacle;
       for (const { dot } of events) known = withDot(known, dot);
@@ -148,7 +150,8 @@ export class EntityBases {
     const events = stored.map(({ event }) => event);
     const damaged = stored.find(({ bytes, hash }) => hashing.sha256Hex(bytes) !== hash)?.event.dot;
     const lacking = damaged ?? findGap(events, request, present.seen);
-    if (lacking) throw new EventsMissing(`an intact event ${formatDot(lacking, shard)} of ${entityKey(entity)}`);
+    if (lacking)
+      throw new EventsMissing(`an intact event ${formatDot(lacking, shard)} of ${entityKey(entity)}`);
     return events;
   }
 
@@ -159,12 +162,18 @@ export class EntityBases {
     events: readonly Event[],
   ): Promise<Obstacle | undefined> {
     const { identity, peers } = this.context;
-    const regions = [identity.region, ...peers.regions.filter((region) => countsForStability(actors, region))];
+    const regions = [
+      identity.region,
+      ...peers.regions.filter((region) => countsForStability(actors, region)),
+    ];
     const fields = new Set(events.flatMap(({ changes }) => changes.map(({ field }) => field)));
     const open = [...fields].filter((field) => !this.knownTypes.isFinalIn(regions, type, field));
     if (open.length === 0) return undefined;
     await this.knownTypes.makeFinal(type.name, open);
-    return { cause: 'policies', detail: `not all regions have confirmed the policy of ${type.name}.${open[0]}` };
+    return {
+      cause: 'policies',
+      detail: `not all regions have confirmed the policy of ${type.name}.${open[0]}`,
+    };
   }
 }
 

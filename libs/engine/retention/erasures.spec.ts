@@ -48,11 +48,14 @@ async function start(type: string) {
 
 /** Whether any table has the name, also as bytes or within base64. */
 function storesName(world: MemoryWorld, region: string): boolean {
-  const text = JSON.stringify(world.databases.get(region), function (this: Record<string, unknown>, key, value: unknown) {
-    const raw = this[key];
-    if (raw instanceof Uint8Array) return Buffer.from(raw).toString();
-    return raw instanceof Map ? [...raw] : value;
-  });
+  const text = JSON.stringify(
+    world.databases.get(region),
+    function (this: Record<string, unknown>, key, value: unknown) {
+      const raw = this[key];
+      if (raw instanceof Uint8Array) return Buffer.from(raw).toString();
+      return raw instanceof Map ? [...raw] : value;
+    },
+  );
   const words = text.match(/[\w+/]{12,}/g) ?? [];
   return text.includes('Maria') || words.some((word) => Buffer.from(word, 'base64').includes('Maria'));
 }
@@ -79,7 +82,12 @@ describe('erased events', () => {
       const audit = await world.run(world.region(region).erasures(entity));
       expect(audit).toMatchObject([{ completedMillis: expect.any(Number), isSigned: true }]);
       expect((await historyIn(region)).map(({ kind }) => kind)).toEqual(['update', 'delete']);
-      expect(await valueIn(region)).toMatchObject({ register: 'Ada', values: 'Ada', set: ['Ada'], text: 'Ada' });
+      expect(await valueIn(region)).toMatchObject({
+        register: 'Ada',
+        values: 'Ada',
+        set: ['Ada'],
+        text: 'Ada',
+      });
     }
   });
 });
@@ -100,7 +108,11 @@ describe('an entity of a type with `expires`', () => {
   it('stays while a region is silent, also if it is old enough', async () => {
     const { world, write, valueIn } = await start('cart');
     await write('us', 'tea');
-    const marks = () => world.databases.get('us')!.shard(0).marks.filter(({ cursors }) => cursors.size > 0);
+    const marks = () =>
+      world.databases
+        .get('us')!
+        .shard(0)
+        .marks.filter(({ cursors }) => cursors.size > 0);
     await world.clock.until(() => marks().length === 4, 'the cart is four marks from its age');
     world.links.isolate('us', ['eu', 'ap']);
     await world.clock.advance(historyMillis);

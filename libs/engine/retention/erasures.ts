@@ -26,7 +26,10 @@ export class Erasures {
     if (!target) return undefined;
     let obstacle: Obstacle | undefined;
     for (const [actor, to] of target.upTo) {
-      for (const { event } of await this.context.log.openErasures({ shard, actor, from: 1, to }, erasuresMax)) {
+      for (const { event } of await this.context.log.openErasures(
+        { shard, actor, from: 1, to },
+        erasuresMax,
+      )) {
         const found = await this.complete(state, event, target).catch(toObstacle);
         obstacle ??= found;
       }
@@ -41,20 +44,28 @@ export class Erasures {
     return false;
   }
 
-  private async complete(state: ShardState, { entity, dot }: Event, { upTo, next }: BaseTarget): Promise<Obstacle | undefined> {
+  private async complete(
+    state: ShardState,
+    { entity, dot }: Event,
+    { upTo, next }: BaseTarget,
+  ): Promise<Obstacle | undefined> {
     const { log, types } = this.context;
     const type = types.get(entity.type);
-    const [text] = await log.states([entity], Infinity);
+    const text = (await log.states([entity], Infinity))[0]?.state;
     // Another process of this region has applied the erasure, and this one has not learned its type yet.
-    if (!type || typeof text !== 'string') return undefined;
+    if (!type || text === undefined) return undefined;
     const { erased } = decodeStoredState(type, entity, text);
     assert(erased !== undefined, 'an audit entry commits with the state that it has erased');
-    const obstacle = await this.parts.bases.advance(state, type, [entity.id], { upTo: intersection(upTo, erased.events), next });
+    const obstacle = await this.parts.bases.advance(state, type, [entity.id], {
+      upTo: intersection(upTo, erased.events),
+      next,
+    });
     if (obstacle) return obstacle;
     await log.deleteDiscarded(ownerOf(state), entity, upTo);
     // Events that are concurrent with the erasure can be one mark younger.
     const base = await storedBase(log, entity, type);
-    if (covers(base.state.seen, intersection(next, erased.events))) await log.completeErasure(ownerOf(state), dot);
+    if (covers(base.state.seen, intersection(next, erased.events)))
+      await log.completeErasure(ownerOf(state), dot);
     return undefined;
   }
 }

@@ -66,7 +66,7 @@ export class Expiry {
       const target = await this.parts.marks.target(shard, type.historyDays ?? Infinity);
       if (target) oldEvents.set(shard, target.upTo);
     }
-    for (let after: string | undefined; oldEvents.size > 0 && !this.rounds.isStopping; ) {
+    for (let after: string | undefined; oldEvents.size > 0 && !this.rounds.isStopping;) {
       const rows = await log.listEntities(type.name, after, pageRows, pageBytesMax);
       if (rows.length === 0) break;
       await Promise.all(rows.map((row) => this.deleteIfOld(type, row, oldEvents.get(row.shard))));

@@ -34,7 +34,10 @@ export class Marks {
     // A mark of a clock that was ahead must not stop the following ones.
     if (newest && Math.abs(createdMillis - newest.createdMillis) < timing.markMillis) return undefined;
     if (!covers(this.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
-    const days = Math.max(historyDaysMin, ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays));
+    const days = Math.max(
+      historyDaysMin,
+      ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays),
+    );
     await log.addMark(ownerOf(state), { cursors: storedVector(state), createdMillis }, this.marksIn(days));
     return undefined;
   }

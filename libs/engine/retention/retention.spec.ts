@@ -1,6 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import { addWinsSet, counter, defineAtoll, entity as entityOf, multiValue, removeWinsSet } from '@atoll/schema';
+import {
+  addWinsSet,
+  counter,
+  defineAtoll,
+  entity as entityOf,
+  multiValue,
+  removeWinsSet,
+} from '@atoll/schema';
 import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import type { Command, FieldOperation } from '../ports/service.js';
@@ -8,7 +15,10 @@ import type { Command, FieldOperation } from '../ports/service.js';
 const fields = { count: counter(), name: multiValue() };
 const release = (more = {}) =>
   defineAtoll({
-    entities: { note: entityOf({ fields: { ...fields, ...more }, historyDays: 7 }), page: entityOf({ fields }) },
+    entities: {
+      note: entityOf({ fields: { ...fields, ...more }, historyDays: 7 }),
+      page: entityOf({ fields }),
+    },
   }).entityTypes;
 const regions = ['us', 'eu'];
 const note = { type: 'note', id: 'a' };
@@ -28,7 +38,8 @@ function write(world: MemoryWorld, region: string, operation: FieldOperation, mo
   return world.run(world.region(region).submit(command, wait));
 }
 
-const valueIn = async (world: MemoryWorld, region: string) => (await world.run(world.region(region).read(note, wait))).value;
+const valueIn = async (world: MemoryWorld, region: string) =>
+  (await world.run(world.region(region).read(note, wait))).value;
 
 const storedIn = (world: MemoryWorld, region: string, key = 'note/a'): number =>
   world.databases.get(region)!.shard(0).histories.get(key)?.length ?? 0;
@@ -52,7 +63,9 @@ describe('retention', () => {
     await world.clock.advance(2_000);
     expect(storedIn(world, 'us')).toBe(4);
     await world.clock.advance(historyMillis);
-    expect([storedIn(world, 'us'), storedIn(world, 'eu'), storedIn(world, 'us', 'page/a')]).toEqual([0, 0, 1]);
+    expect([storedIn(world, 'us'), storedIn(world, 'eu'), storedIn(world, 'us', 'page/a')]).toEqual([
+      0, 0, 1,
+    ]);
     await world.restart('us');
     await world.clock.advance(4_000);
     const mutationId = world.newMutationId('us');

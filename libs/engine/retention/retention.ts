@@ -1,4 +1,11 @@
-import { causalSize, covers, emptyVector, seqOf, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  causalSize,
+  covers,
+  emptyVector,
+  seqOf,
+  withDot,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { WorkQueue } from '../executor/work-queue.js';
@@ -100,12 +107,14 @@ export class Retention {
     for (const [actor, last] of target.upTo) {
       while (seqOf(passed, actor) < last) {
         steps += 1;
-        if (steps > stepsMax || this.rounds.isStopping || workQueue.stateOf(state.shard) !== state) return undefined;
+        if (steps > stepsMax || this.rounds.isStopping || workQueue.stateOf(state.shard) !== state)
+          return undefined;
         const from = seqOf(passed, actor) + 1;
         const to = Math.min(last, from + stepEvents - 1);
         const ids = await log.entitiesIn({ shard: state.shard, actor, from, to }, type.name);
         const obstacle = await bases.advance(state, type, ids, target);
-        if (obstacle) return { ...obstacle, events: Math.max(1, causalSize(target.upTo) - causalSize(passed)) };
+        if (obstacle)
+          return { ...obstacle, events: Math.max(1, causalSize(target.upTo) - causalSize(passed)) };
         passed = withDot(passed, { actor, seq: to });
         await log.saveRetentionProgress(ownerOf(state), type.name, passed);
       }
@@ -117,11 +126,15 @@ export class Retention {
   private holdOf(state: ShardState, { cursors }: Mark): Hold {
     const { shard, actors, unapplied } = state;
     const events = Math.max(1, causalSize(storedVector(state)) - causalSize(cursors));
-    if (unapplied.quarantined > 0) return { cause: 'quarantine', detail: `shard ${shard} has quarantined events`, events };
+    if (unapplied.quarantined > 0)
+      return { cause: 'quarantine', detail: `shard ${shard} has quarantined events`, events };
     const away = this.context.peers.regions.find(
       (region) => countsForStability(actors, region) && !this.parts.peerTracker.isReporting(region, shard),
     );
-    const detail = away === undefined ? `a region has not applied all events of shard ${shard}` : `region ${away} is away or joins`;
+    const detail =
+      away === undefined
+        ? `a region has not applied all events of shard ${shard}`
+        : `region ${away} is away or joins`;
     return { cause: 'region', detail, events };
   }
 }

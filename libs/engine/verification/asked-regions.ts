@@ -45,8 +45,13 @@ export class AskedRegions {
   static async now(context: RegionContext, parts: AskedRegionsParts): Promise<AskedRegions> {
     const owners = await context.log.owners();
     const isRemoved = (region: string): boolean =>
-      region !== context.identity.region && owners.every(({ actors }) => actors.removed.get(region)?.isComplete);
-    const regions = new AskedRegions(context, parts, context.allRegions.filter((one) => !isRemoved(one)).sort());
+      region !== context.identity.region &&
+      owners.every(({ actors }) => actors.removed.get(region)?.isComplete);
+    const regions = new AskedRegions(
+      context,
+      parts,
+      context.allRegions.filter((one) => !isRemoved(one)).sort(),
+    );
     const cuts = [...(await regions.ask({ kind: 'applied' }, 'applied')).values()];
     regions.cut = owners.map((_owner, shard) => {
       const [first = emptyVector, ...others] = cuts.map(({ cut }) => cut[shard] ?? emptyVector);

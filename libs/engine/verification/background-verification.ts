@@ -54,7 +54,7 @@ export class BackgroundVerification implements Runnable {
     const { clock, timing } = this.context;
     const idleMillis = Math.min(checkMillis, timing.verifyMillis || Infinity);
     const notBeforeMillis = clock.monotonicMillis() + Math.min(startDelayMillis, timing.verifyMillis);
-    for (let pauseMillis = idleMillis; ; ) {
+    for (let pauseMillis = idleMillis; ;) {
       await this.wake.wait(clock, pauseMillis);
       if (this.isStopping) return;
       const beganMillis = clock.monotonicMillis();
@@ -77,15 +77,18 @@ export class BackgroundVerification implements Runnable {
     // The token of the next step, or the time at which the last run has ended.
     const stored = (await log.verificationRecord('background')) ?? '0';
     const endedMillis = Number(stored);
-    const isClean = results.last?.isComplete === true && Object.values(results.differences).every((count) => count === 0);
+    const isClean =
+      results.last?.isComplete === true && Object.values(results.differences).every((count) => count === 0);
     const pauseMillis = Math.min(timing.verifyMillis, isClean ? Infinity : repeatMillis);
     if (Math.abs(clock.wallMillis() - endedMillis) < pauseMillis) return false;
     const after = Number.isNaN(endedMillis) ? stored : undefined;
-    const { findings, skipped, next } = await runs.step({ isDeep: true, after }).catch(async (error: unknown) => {
-      // The keys or the release have changed, or the database is a copy.
-      if (error instanceof OperatingError) await log.saveVerificationRecord('background', '0');
-      throw error;
-    });
+    const { findings, skipped, next } = await runs
+      .step({ isDeep: true, after })
+      .catch(async (error: unknown) => {
+        // The keys or the release have changed, or the database is a copy.
+        if (error instanceof OperatingError) await log.saveVerificationRecord('background', '0');
+        throw error;
+      });
     if (skipped.length === 0) this.skipsSinceMillis = undefined;
     else {
       this.skipsSinceMillis ??= clock.monotonicMillis();
@@ -93,7 +96,8 @@ export class BackgroundVerification implements Runnable {
       if (waitedMillis < Math.min(patienceMillis, timing.verifyMillis)) return false;
       telemetry.log('warn', 'the verification is incomplete', { reason: skipped[0] });
     }
-    for (const finding of findings) telemetry.log('error', 'the verification has found a difference', { ...finding });
+    for (const finding of findings)
+      telemetry.log('error', 'the verification has found a difference', { ...finding });
     await log.saveVerificationRecord('background', next ?? String(Math.round(clock.wallMillis())));
     return next !== undefined;
   }

@@ -42,7 +42,8 @@ export function buildVerification(
   let inProgress = 0;
   const serve = async (request: VerificationMessage): Promise<Response> => {
     if (lifecycle.refusal) throw lifecycle.refusal;
-    if (inProgress === requestsMax) throw new OperatingError('overloaded', 'too many verifications run at once');
+    if (inProgress === requestsMax)
+      throw new OperatingError('overloaded', 'too many verifications run at once');
     inProgress += 1;
     try {
       return await mapStorageErrors(() => respond(context, request));
@@ -69,15 +70,23 @@ export function buildVerification(
     },
   } satisfies RequestHandlers;
   const runs = new VerificationRuns(context, { requests, serve });
-  return { handlers, serve, runs, runnable: new BackgroundVerification(context, { runs, workQueue, lifecycle }) };
+  return {
+    handlers,
+    serve,
+    runs,
+    runnable: new BackgroundVerification(context, { runs, workQueue, lifecycle }),
+  };
 }
 
 async function respond(context: RegionContext, request: VerificationMessage): Promise<Response> {
-  const { log, hashing, identity, limits } = context;
-  const stored = (text: string | null | undefined): Response => ({ kind: 'stored', ...(text && { text }) });
+  const { log, hashing, identity } = context;
+  const stored = (text: string | undefined): Response => ({ kind: 'stored', ...(text && { text }) });
   switch (request.kind) {
     case 'applied':
-      return { kind: 'applied', cut: [...(await log.cursors()).values()].map((rows) => vectorOf(rows, 'applied')) };
+      return {
+        kind: 'applied',
+        cut: [...(await log.cursors()).values()].map((rows) => vectorOf(rows, 'applied')),
+      };
     case 'chain':
       return checkChain(context, request.from);
     case 'digests':
@@ -91,6 +100,6 @@ async function respond(context: RegionContext, request: VerificationMessage): Pr
       return stored(row?.seq === seq ? hashing.fromUtf8(row.bytes) : undefined);
     }
     case 'base':
-      return stored((await log.bases([{ type: request.type, id: request.id }], limits.entityBytesMax))[0]);
+      return stored((await log.bases([{ type: request.type, id: request.id }], Infinity))[0]);
   }
 }

@@ -48,7 +48,13 @@ export async function checkStream(
   { shard, cursor, from, limit }: { shard: number; cursor: CursorRow; from: number; limit: number },
 ): Promise<CheckedPage> {
   const { actor, stored } = cursor;
-  const page = await context.log.eventRows({ shard, actor, from, limit: limit + overlap, bytesMax: pageBytesMax });
+  const page = await context.log.eventRows({
+    shard,
+    actor,
+    from,
+    limit: limit + overlap,
+    bytesMax: pageBytesMax,
+  });
   // After the events: it then covers every deletion that the page shows.
   const lastDeleted = seqOf(lastDeletedVector(await context.log.lastDeleted(shard)), actor);
   const rows = page.filter(({ seq }) => seq <= stored);
@@ -68,7 +74,8 @@ export async function checkStream(
   let seq = from;
   for (; seq <= last && events.length < limit; seq += 1) {
     const { entity, isIntact = false } = present.get(seq) ?? {};
-    if (entity || seq > lastDeleted) events.push({ dot: { actor, seq }, entity, isIntact, namedHash: named.get(seq) });
+    if (entity || seq > lastDeleted)
+      events.push({ dot: { actor, seq }, entity, isIntact, namedHash: named.get(seq) });
     else seq = Math.min(lastDeleted, (rows.find((row) => row.seq > seq)?.seq ?? Infinity) - 1);
   }
   return { events, next: seq };
@@ -84,12 +91,16 @@ function previousHashOf({ hashing }: RegionContext, row: EventRow, place: LogPla
   return isOfEntity ? event.prev : undefined;
 }
 
+const stateBytesAtOnce = 1024 * 1024;
+
 /** Checks the next part of the log of this region: by shard, actor and sequence number. @throws LogUnavailable */
 export async function checkChain(context: RegionContext, start: LogPlace): Promise<ChainResponse> {
   const { log, userTypes } = context;
   const streams = [...(await log.cursors())]
     .flatMap(([shard, cursors]) => cursors.map((cursor) => ({ shard, cursor })))
-    .filter(({ shard, cursor }) => shard > start.shard || (shard === start.shard && cursor.actor >= start.actor))
+    .filter(
+      ({ shard, cursor }) => shard > start.shard || (shard === start.shard && cursor.actor >= start.actor),
+    )
     .sort((a, b) => a.shard - b.shard || (a.cursor.actor < b.cursor.actor ? -1 : 1));
   const damaged: ChainResponse['damaged'][number][] = [];
   const withoutRow = new Map<string, EntityRef>();
@@ -109,9 +120,13 @@ export async function checkChain(context: RegionContext, start: LogPlace): Promi
       const applied = events.flatMap(({ dot, entity, isIntact }) =>
         isIntact && entity && dot.seq <= cursor.applied && userTypes.has(entity.type) ? [entity] : [],
       );
-      const rows = await log.states(applied, 0);
-      for (const [at, entity] of applied.entries())
-        if (rows[at] === undefined) withoutRow.set(entityKey(entity), entity);
+      let unread = [...new Map(applied.map((entity) => [entityKey(entity), entity])).values()];
+      while (unread.length > 0) {
+        const rows = await log.states(unread, stateBytesAtOnce);
+        for (const [at, entity] of unread.slice(0, rows.length).entries())
+          if (rows[at]?.state === undefined) withoutRow.set(entityKey(entity), entity);
+        unread = unread.slice(rows.length);
+      }
       for (const { dot, entity } of events.filter(({ isIntact }) => !isIntact)) {
         if (damaged.length === suspectsMax) return respond({ shard, ...dot });
         damaged.push({ place: { shard, ...dot }, ...(entity && { entity }) });

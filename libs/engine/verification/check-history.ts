@@ -1,5 +1,11 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
-import { covers, emptyVector, includes, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  covers,
+  emptyVector,
+  includes,
+  withDot,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { combineDependencies, type Dependencies } from '@atoll/core/sessions/dependencies.js';
 import { suspectsMax } from '../protocol/verification-messages.js';
@@ -28,7 +34,12 @@ export interface CheckedHistory {
  */
 export async function checkHistory(
   context: RegionContext,
-  { entity, shard, above, seen }: { entity: EntityRef; shard: number; above: VersionVector; seen: VersionVector },
+  {
+    entity,
+    shard,
+    above,
+    seen,
+  }: { entity: EntityRef; shard: number; above: VersionVector; seen: VersionVector },
 ): Promise<CheckedHistory> {
   const { log, hashing } = context;
   const read = new Set<string>();
@@ -40,7 +51,7 @@ export async function checkHistory(
   let firstEvents: readonly Event[] | undefined;
   let dependencies: Dependencies | undefined;
   name(seen);
-  for (let from = above; doubtful.length < suspectsMax; ) {
+  for (let from = above; doubtful.length < suspectsMax;) {
     const page = await log.entityEvents(entity, shard, from, pageEvents);
     firstEvents ??= page.map(({ event }) => event);
     for (const { event, bytes, hash } of page) {
@@ -50,12 +61,18 @@ export async function checkHistory(
       dependencies = combineDependencies(dependencies, event.dependencies, () => emptyVector);
     }
     const next = page.reduce((vector, { event }) => withDot(vector, event.dot), from);
-    const isLast = [...Map.groupBy(page, ({ event }) => event.dot.actor).values()].every(({ length }) => length < pageEvents);
+    const isLast = [...Map.groupBy(page, ({ event }) => event.dot.actor).values()].every(
+      ({ length }) => length < pageEvents,
+    );
     if (isLast || covers(from, next)) break;
     from = next;
   }
   const unread = [...named].flatMap(([key, dot]) => (read.has(key) || includes(above, dot) ? [] : [dot]));
-  const candidates = [...doubtful, ...unread.slice(0, suspectsMax), ...(firstEvents ?? []).map(({ dot }) => dot)];
+  const candidates = [
+    ...doubtful,
+    ...unread.slice(0, suspectsMax),
+    ...(firstEvents ?? []).map(({ dot }) => dot),
+  ];
   const cursors = (await log.cursors()).get(shard) ?? [];
   const damaged: Dot[] = [];
   const absent: Dot[] = [];
@@ -65,7 +82,8 @@ export async function checkHistory(
     const [checked] = (await checkStream(context, { shard, cursor, from: dot.seq, limit: 1 })).events;
     if (checked?.dot.seq !== dot.seq) absent.push(dot);
     // A damaged row can name an event of another entity.
-    else if (!checked.isIntact && entityKey(checked.entity ?? entity) === entityKey(entity)) damaged.push(dot);
+    else if (!checked.isIntact && entityKey(checked.entity ?? entity) === entityKey(entity))
+      damaged.push(dot);
   }
   return { damaged, absent, firstEvents: firstEvents ?? [], dependencies };
 }

@@ -56,7 +56,9 @@ export class Comparison {
 
   private logAfter(before: string): Position | undefined {
     const region = this.regions.all.find((one) => one > before);
-    return region === undefined ? this.typeAfter('') : { kind: 'log', region, from: { shard: 0, actor: '', seq: 1 } };
+    return region === undefined
+      ? this.typeAfter('')
+      : { kind: 'log', region, from: { shard: 0, actor: '', seq: 1 } };
   }
 
   private typeAfter(before: string): Position | undefined {
@@ -76,7 +78,8 @@ export class Comparison {
     if (!response) return undefined;
     for (const { place, entity: stored } of response.damaged) {
       const entities = await this.entitiesAt(place, region);
-      const entity = entities.find((one) => stored && entityKey(one) === entityKey(stored)) ?? entities[0] ?? stored;
+      const entity =
+        entities.find((one) => stored && entityKey(one) === entityKey(stored)) ?? entities[0] ?? stored;
       if (!entity || this.isWanted(entity.type))
         this.findings.push({ region, entity, cause: 'log', event: formatDot(place, place.shard) });
     }
@@ -103,7 +106,14 @@ export class Comparison {
     const { region } = this.context.identity;
     const type = typeNamed(at.type, this.context.userTypes);
     const { isDeep } = this.request;
-    let request: DigestsRequest = { kind: 'digests', ...regions.about(type), from: at.from, isDeep, level: 0, within: [] };
+    let request: DigestsRequest = {
+      kind: 'digests',
+      ...regions.about(type),
+      from: at.from,
+      isDeep,
+      level: 0,
+      within: [],
+    };
     const own = (await regions.ask(request, 'digests', [region])).get(region);
     if (!own) return undefined;
     if (own.to !== undefined) request = { ...request, to: own.to };
@@ -117,7 +127,10 @@ export class Comparison {
         if (level === bucketsOfLevel.length) for (const id of within) suspects.add(id);
         if (level === bucketsOfLevel.length || within.length === 0) break;
         request = { ...request, isDeep: false, level: level + 1, within };
-      } else if (compareUtf8(at.from, to) < 0 && (request.to === undefined || compareUtf8(to, request.to) < 0)) {
+      } else if (
+        compareUtf8(at.from, to) < 0 &&
+        (request.to === undefined || compareUtf8(to, request.to) < 0)
+      ) {
         // A region has more rows in the range, or is slower. The comparison begins again with the part that all have read.
         request = { ...request, to, isDeep: false, level: 0, within: [] };
       } else {
@@ -134,7 +147,10 @@ export class Comparison {
     if (suspects.length > findingsMax) this.skipped.push(`some suspects of ${type.name} were not examined`);
     for (let from = 0; from < Math.min(suspects.length, findingsMax); from += suspectsMax) {
       const ids = suspects.slice(from, from + suspectsMax);
-      const responses = await this.regions.ask({ kind: 'examine', ...this.regions.about(type), ids }, 'examined');
+      const responses = await this.regions.ask(
+        { kind: 'examine', ...this.regions.about(type), ids },
+        'examined',
+      );
       for (const [at, id] of ids.entries()) {
         const all = [...responses].map(([region, { entities }]) => ({ region, ...entities[at] }));
         for (const one of all) await this.judge({ type: type.name, id }, one, all);
@@ -142,11 +158,16 @@ export class Comparison {
     }
   }
 
-  private async judge(entity: EntityRef, own: Examined & { readonly region: string }, all: readonly Examined[]): Promise<void> {
+  private async judge(
+    entity: EntityRef,
+    own: Examined & { readonly region: string },
+    all: readonly Examined[],
+  ): Promise<void> {
     const { region, absent, problem = 'its response lacks the entity' } = own;
     const cause = causeOf(own, all);
     if (!cause) {
-      if (own.replay === undefined) this.skipped.push(`${region} cannot replay ${entityKey(entity)}: ${problem}`);
+      if (own.replay === undefined)
+        this.skipped.push(`${region} cannot replay ${entityKey(entity)}: ${problem}`);
       return;
     }
     // Where retention has deleted events, only another region can tell that one of them is missing.

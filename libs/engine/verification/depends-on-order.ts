@@ -23,7 +23,7 @@ export function dependsOnOrder(
     // The base lacks what these have removed, so they cannot be applied one by one.
     const applied = sorted.filter(({ dot }) => includes(base.known, dot));
     let state = rebuildFromLog(type, applied, base.state);
-    for (const left = new Set(sorted.filter((event) => !applied.includes(event))); ; ) {
+    for (const left = new Set(sorted.filter((event) => !applied.includes(event))); ;) {
       const ready = [...left].filter(({ context }) => covers(state.seen, context));
       const event = ready.find(({ dot }) => dot.actor === preferred) ?? ready[0];
       if (!event) return digestOf(state);

@@ -3,7 +3,14 @@ import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { decodeEntity, emptyEntity, encodeEntity, storedFormat, storedValue, type EntityState } from '@atoll/core/entity/entity-state.js';
+import {
+  decodeEntity,
+  emptyEntity,
+  encodeEntity,
+  storedFormat,
+  storedValue,
+  type EntityState,
+} from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -80,7 +87,10 @@ export class EntityChecks {
   ) {}
 
   /** @throws OperatingError if this region has other rules for the type, or lacks a part of the cut */
-  static async at(context: RegionContext, request: Pick<DigestsRequest, 'type' | 'rules' | 'cut'>): Promise<EntityChecks> {
+  static async at(
+    context: RegionContext,
+    request: Pick<DigestsRequest, 'type' | 'rules' | 'cut'>,
+  ): Promise<EntityChecks> {
     const type = context.userTypes.get(request.type);
     if (!type || rulesOf(context, type) !== request.rules)
       throw new OperatingError(
@@ -126,7 +136,7 @@ export class EntityChecks {
     for (const id of ids) {
       const entity = { type: this.type.name, id };
       // A replay lacks the events that retention deletes meanwhile. The base shows that.
-      for (let base = await this.baseOf(entity); ; ) {
+      for (let base = await this.baseOf(entity); ;) {
         const examined = await this.examineOne(entity, base);
         const baseBefore = base;
         base = await this.baseOf(entity);
@@ -140,12 +150,14 @@ export class EntityChecks {
 
   /** The stored base, as text. */
   async baseOf(entity: EntityRef): Promise<string | undefined> {
-    return (await this.context.log.bases([entity], Infinity))[0] ?? undefined;
+    return (await this.context.log.bases([entity], Infinity))[0];
   }
 
   /** @returns `undefined` if the base or an event cannot be decoded */
   history(entity: EntityRef): Promise<CheckedHistory | undefined> {
-    return attemptRead(async () => this.historyOf(await this.read(entity), this.decodeBase(entity, await this.baseOf(entity))));
+    return attemptRead(async () =>
+      this.historyOf(await this.read(entity), this.decodeBase(entity, await this.baseOf(entity))),
+    );
   }
 
   /** The digest of the entity at the cut, with another base. `undefined` if that does not fit the events of this region. */
@@ -163,15 +175,22 @@ export class EntityChecks {
     // With another base, neither row nor checkpoint says anything.
     const subject = baseText === undefined ? read : { ...read, state: undefined };
     const history = await this.historyOf(subject, base);
-    if (history.damaged.length > 0) throw new OperatingError('precondition_failed', `an event of ${entityKey(entity)} is damaged`);
-    const state = await this.replay(subject, this.cutOf(entity), { base, usesCheckpoint: isLong(subject, base) });
+    if (history.damaged.length > 0)
+      throw new OperatingError('precondition_failed', `an event of ${entityKey(entity)} is damaged`);
+    const state = await this.replay(subject, this.cutOf(entity), {
+      base,
+      usesCheckpoint: isLong(subject, base),
+    });
     return { state, history, base };
   }
 
   private async examineOne(entity: EntityRef, baseText: string | undefined): Promise<Examined> {
     const subject = await this.read(entity);
-    const base = attempt(() => (baseText === undefined ? emptyBase : decodeBase(this.type, parseJson(baseText) as Json)));
-    if (!base) return (await this.isTypeCurrent()) ? { replay: unreadableBase, cause: 'result' } : laterRelease;
+    const base = attempt(() =>
+      baseText === undefined ? emptyBase : decodeBase(this.type, parseJson(baseText) as Json),
+    );
+    if (!base)
+      return (await this.isTypeCurrent()) ? { replay: unreadableBase, cause: 'result' } : laterRelease;
     const cut = this.cutOf(entity);
     const from = { base, usesCheckpoint: isLong(subject, base) };
     try {
@@ -181,11 +200,14 @@ export class EntityChecks {
       const replay = this.digestOf(await this.replay(subject, cut, from));
       const found = { replay, ...(absent[0] && { absent: { shard: this.shardOf(entity), ...absent[0] } }) };
       await sleep(this.context.clock, secondReplayDelayMillis);
-      if (replay !== this.digestOf(await this.replay(subject, cut, from))) return { ...found, cause: 'impure' };
+      if (replay !== this.digestOf(await this.replay(subject, cut, from)))
+        return { ...found, cause: 'impure' };
       if (await this.isRight(subject, replay, from)) return found;
       if (!(await this.isTypeCurrent())) return laterRelease;
       const events = firstEvents.filter(({ dot }) => includes(cut, dot));
-      const isOrdered = attempt(() => dependsOnOrder(this.type, base, events, (state) => this.digestOf(state)));
+      const isOrdered = attempt(() =>
+        dependsOnOrder(this.type, base, events, (state) => this.digestOf(state)),
+      );
       return { ...found, cause: isOrdered === true ? 'order' : 'row' };
     } catch (error) {
       if (isStorageError(error) || !(error instanceof Error)) throw error;
@@ -203,7 +225,12 @@ export class EntityChecks {
     const { context, type } = this;
     const { entity, state = emptyEntity } = subject;
     const start = isLong(subject, base) ? await storedCheckpoint(context, { entity, type }, base) : base;
-    return checkHistory(context, { entity, shard: this.shardOf(entity), above: start.state.seen, seen: state.seen });
+    return checkHistory(context, {
+      entity,
+      shard: this.shardOf(entity),
+      above: start.state.seen,
+      seen: state.seen,
+    });
   }
 
   /** The digest of an entity at the cut. A row that seems wrong is only a suspect: `examine` decides. */
@@ -228,13 +255,16 @@ export class EntityChecks {
     const { entity, row, state } = subject;
     if (!row || !state) return !row && replay === '';
     // The owner of the shard computes it again (PROTOCOL §12).
-    if (state.isOutdated) return [...this.type.fields.values()].some(({ revision }) => revision !== undefined);
+    if (state.isOutdated)
+      return [...this.type.fields.values()].some(({ revision }) => revision !== undefined);
     if (state.events === 0 || !this.hasColumnsOf(row, state)) return false;
     const cut = this.cutOf(entity);
-    const digestAt = async (upTo: VersionVector, start = from): Promise<string> => this.digestOf(await this.replay(subject, upTo, start));
+    const digestAt = async (upTo: VersionVector, start = from): Promise<string> =>
+      this.digestOf(await this.replay(subject, upTo, start));
     // A row that lacks events of its base is wrong, and cannot be replayed.
     if (!covers(state.seen, from.base.known)) return false;
-    if (this.digestOf(state) !== (covers(cut, state.seen) ? replay : await digestAt(state.seen))) return false;
+    if (this.digestOf(state) !== (covers(cut, state.seen) ? replay : await digestAt(state.seen)))
+      return false;
     if (from.usesCheckpoint || state.events < this.context.limits.checkpointEvents) return true;
     return replay === (await attemptRead(() => digestAt(cut, { ...from, usesCheckpoint: true })));
   }
@@ -247,12 +277,21 @@ export class EntityChecks {
     return value === wanted || attempt(() => canonicalText(parseJson(value) as Json)) === wanted;
   }
 
-  private replay({ entity, state = emptyEntity }: Subject, upTo: VersionVector, from: ReplayStart): Promise<EntityState> {
+  private replay(
+    { entity, state = emptyEntity }: Subject,
+    upTo: VersionVector,
+    from: ReplayStart,
+  ): Promise<EntityState> {
     const { context, type } = this;
     const deadlineMillis = context.clock.monotonicMillis() + replayMillisMax;
     // The replay takes the applied events, whatever the version of the row says.
     const present = { ...state, seen: emptyVector };
-    return replayEntity(context, { type, entity, shard: this.shardOf(entity), present, deadlineMillis }, upTo, from);
+    return replayEntity(
+      context,
+      { type, entity, shard: this.shardOf(entity), present, deadlineMillis },
+      upTo,
+      from,
+    );
   }
 
   private async read(entity: EntityRef): Promise<Subject> {
@@ -263,7 +302,8 @@ export class EntityChecks {
 
   /** @throws OperatingError internal, entity_quarantined */
   private decodeBase(entity: EntityRef, text: string | undefined): Base {
-    const base = text === undefined ? emptyBase : decodeStored(entity, text, (json) => decodeBase(this.type, json));
+    const base =
+      text === undefined ? emptyBase : decodeStored(entity, text, (json) => decodeBase(this.type, json));
     checkReadableBase(entity, base);
     return base;
   }

@@ -37,10 +37,14 @@ export class EntityRebuilds {
     await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));
     // Events may wait for what the damaged row lacked, or could not be stored because it was unreadable.
     workQueue.replay(shard.shard, { type: request.type, id: request.id });
-    for (const [actor, { reason }] of shard.stoppedStreams) if (reason === 'refused') shard.stoppedStreams.delete(actor);
+    for (const [actor, { reason }] of shard.stoppedStreams)
+      if (reason === 'refused') shard.stoppedStreams.delete(actor);
   }
 
-  private async replace({ type: name, id, base, baseBefore }: RebuildRequest, shard: ShardState): Promise<void> {
+  private async replace(
+    { type: name, id, base, baseBefore }: RebuildRequest,
+    shard: ShardState,
+  ): Promise<void> {
     const { log, hashing, userTypes } = this.context;
     const { cache, checkpoints, stable } = this.parts;
     const entity = { type: name, id };
@@ -48,10 +52,16 @@ export class EntityRebuilds {
     const type = typeNamed(name, userTypes);
     // No replay reads an undecided event, and later events of its actor may be applied.
     const unapplied = [...shard.unapplied.ofEntity(key)].filter((row) => !isWaitingFor(row, 'undecided'));
-    const applied = withoutDots(storedVector(shard), unapplied.map(({ dot }) => dot));
+    const applied = withoutDots(
+      storedVector(shard),
+      unapplied.map(({ dot }) => dot),
+    );
     const checks = new EntityChecks(this.context, type, () => applied);
     const storedBase = await checks.baseOf(entity);
-    const changed = new OperatingError('unavailable', `the base or the owner of ${key} has changed; repeat the repair`);
+    const changed = new OperatingError(
+      'unavailable',
+      `the base or the owner of ${key} has changed; repeat the repair`,
+    );
     if (hashing.sha256OfText(storedBase ?? '') !== baseBefore) throw changed;
     const { state, history, base: newBase } = await checks.rebuilt(entity, base);
     const conflicts = new EntityConflicts({ summary: undefined, conflicts: undefined });
@@ -62,7 +72,10 @@ export class EntityRebuilds {
       dependencies: combineDependencies(undefined, history.dependencies, stable),
     };
     const value = storedValue(type, state);
-    const row = { state: canonicalText(encodeEntity(type, whole)), value: value === undefined ? null : canonicalText(value) };
+    const row = {
+      state: canonicalText(encodeEntity(type, whole)),
+      value: value === undefined ? null : canonicalText(value),
+    };
     // Before the statement, whose outcome may stay unknown. Only a commit fills the cache again.
     cache.remove(key);
     checkpoints.forget(key);

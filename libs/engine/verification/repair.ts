@@ -41,14 +41,19 @@ export class Repair {
   ) {}
 
   /** @throws OperatingError invalid_request, unknown_type, owner_moved; LogUnavailable */
-  static async run(context: RegionContext, parts: RepairParts, request: RepairRequest): Promise<RepairResult> {
+  static async run(
+    context: RegionContext,
+    parts: RepairParts,
+    request: RepairRequest,
+  ): Promise<RepairResult> {
     const { entity, events, from, dryRun } = request;
     const places = events.map((text) => {
       const parsed = parseDot(text);
       if (parsed && parsed.shard < context.identity.shards) return { shard: parsed.shard, ...parsed.dot };
       throw new OperatingError('invalid_request', `${text} is not an event; expected actor:shard:seq`);
     });
-    if (!entity && places.length === 0) throw new OperatingError('invalid_request', 'name an entity or an event');
+    if (!entity && places.length === 0)
+      throw new OperatingError('invalid_request', 'name an entity or an event');
     // Events of the service itself have no rows to rebuild.
     const hasRow = entity !== undefined && (places.length === 0 || context.userTypes.has(entity.type));
     if (hasRow) typeNamed(entity.type, context.userTypes);
@@ -64,7 +69,11 @@ export class Repair {
       return { state, events: size, reason: undefined };
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
-      return { state: 'refused', events: repair.restored.size, reason: [error.message, ...regions.failures].join('; ') };
+      return {
+        state: 'refused',
+        events: repair.restored.size,
+        reason: [error.message, ...regions.failures].join('; '),
+      };
     }
   }
 
@@ -76,7 +85,7 @@ export class Repair {
     const about = regions.about(type);
     const checks = await EntityChecks.at(context, about);
     const isLogRight = (): boolean => !request.dryRun || this.restored.size === 0;
-    for (let count = -1; count < this.restored.size && isLogRight(); ) {
+    for (let count = -1; count < this.restored.size && isLogRight();) {
       count = this.restored.size;
       const { damaged = [], absent = [] } = (await checks.history(entity)) ?? {};
       for (const dot of damaged) await this.restore({ shard, ...dot });
@@ -86,11 +95,12 @@ export class Repair {
     if (!isLogRight()) return false;
     const baseBefore = await checks.baseOf(entity);
     const responses = await regions.ask({ kind: 'examine', ...about, ids: [entity.id] }, 'examined');
-    const all = new Map<string, Examined>([...responses].map(([region, { entities }]) => [region, entities[0] ?? {}]));
+    const all = new Map<string, Examined>(
+      [...responses].map(([region, { entities }]) => [region, entities[0] ?? {}]),
+    );
     const own: Examined = all.get(context.identity.region) ?? {};
     const others = regions.others.flatMap((region) => all.get(region) ?? []);
-    if (own.cause === 'impure')
-      throw new Refused('a policy is not pure; deploy one that is');
+    if (own.cause === 'impure') throw new Refused('a policy is not pure; deploy one that is');
     if (own.cause === 'log') throw new Refused('its log is still damaged');
     const trusted = this.trusted(all, ({ replay }) => replay)?.replay;
     const isConfirmed =
@@ -102,7 +112,10 @@ export class Repair {
     const base = isConfirmed ? undefined : await this.findBase(checks, entity, trusted);
     if (request.dryRun) return true;
     const { hashing } = context;
-    const change = { baseBefore: hashing.sha256OfText(baseBefore ?? ''), ...(base !== undefined && { base }) };
+    const change = {
+      baseBefore: hashing.sha256OfText(baseBefore ?? ''),
+      ...(base !== undefined && { base }),
+    };
     await this.parts.router.sendToOwner({ kind: 'rebuild', shard, ...entity, ...change });
     return true;
   }
@@ -114,9 +127,15 @@ export class Repair {
   }
 
   /** A base of another region with which the events of this region give the trusted replay. */
-  private async findBase(checks: EntityChecks, entity: EntityRef, trusted: string | undefined): Promise<string> {
+  private async findBase(
+    checks: EntityChecks,
+    entity: EntityRef,
+    trusted: string | undefined,
+  ): Promise<string> {
     if (trusted === undefined)
-      throw new Refused('its replay is not confirmed, and fewer than two other regions, or not all, agree; name the right one with --from');
+      throw new Refused(
+        'its replay is not confirmed, and fewer than two other regions, or not all, agree; name the right one with --from',
+      );
     const sources = this.request.from === undefined ? this.regions.others : [this.request.from];
     for (const { text } of (await this.regions.ask({ kind: 'base', ...entity }, 'stored', sources)).values())
       if (text !== undefined && (await checks.replayFrom(entity, text)) === trusted) return text;
@@ -129,7 +148,8 @@ export class Repair {
   private async restore(place: LogPlace): Promise<void> {
     const { shard, actor, seq } = place;
     const cursor = (await this.context.log.cursors()).get(shard)?.find((one) => one.actor === actor);
-    if (!cursor || seq > cursor.stored) throw new Refused(`this region has never stored ${formatDot(place, shard)}`);
+    if (!cursor || seq > cursor.stored)
+      throw new Refused(`this region has never stored ${formatDot(place, shard)}`);
     const { events } = await checkStream(this.context, { shard, cursor, from: seq, limit: restoredMax });
     const end = events.findIndex(({ dot, isIntact }, at) => isIntact || dot.seq !== seq + at);
     const damaged = events.slice(0, end < 0 ? undefined : end);
@@ -137,8 +157,11 @@ export class Repair {
     for (const { dot } of damaged.toReversed()) {
       const offers = await this.regions.events({ shard, ...dot }, this.regions.others);
       const found =
-        hash === undefined ? this.trusted(offers, (one) => one.hash) : [...offers.values()].find((one) => one.hash === hash);
-      if (!found) throw new Refused(`no other region returns ${formatDot(dot, shard)} with a hash that can be trusted`);
+        hash === undefined
+          ? this.trusted(offers, (one) => one.hash)
+          : [...offers.values()].find((one) => one.hash === hash);
+      if (!found)
+        throw new Refused(`no other region returns ${formatDot(dot, shard)} with a hash that can be trusted`);
       await this.store(found);
       hash = found.event.prev;
     }
@@ -151,17 +174,23 @@ export class Repair {
   }
 
   private async store(stored: StoredEvent): Promise<void> {
-    if (this.restored.size === restoredMax) throw new Refused(`more than ${restoredMax} events are damaged; repeat the repair`);
+    if (this.restored.size === restoredMax)
+      throw new Refused(`more than ${restoredMax} events are damaged; repeat the repair`);
     if (!this.request.dryRun) await this.context.log.restoreEvent(stored);
     this.restored.add(`${stored.event.shard} ${dotKey(stored.event.dot)}`);
   }
 
   /** The offer of the region that the operator names, or that of all other regions, if they are at least two. */
-  private trusted<Offer>(offers: ReadonlyMap<string, Offer>, digestOf: (offer: Offer) => string | undefined): Offer | undefined {
+  private trusted<Offer>(
+    offers: ReadonlyMap<string, Offer>,
+    digestOf: (offer: Offer) => string | undefined,
+  ): Offer | undefined {
     const { from } = this.request;
     if (from !== undefined) return offers.get(from);
     const [first, ...rest] = this.regions.others.map((region) => offers.get(region));
     if (first === undefined || rest.length === 0) return undefined;
-    return rest.every((offer) => offer !== undefined && digestOf(offer) === digestOf(first)) ? first : undefined;
+    return rest.every((offer) => offer !== undefined && digestOf(offer) === digestOf(first))
+      ? first
+      : undefined;
   }
 }

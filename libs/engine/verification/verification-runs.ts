@@ -1,4 +1,13 @@
-import { count, flag, list, object, optional, text, type Codec, type TypeOf } from '@atoll/core/encoding/codec.js';
+import {
+  count,
+  flag,
+  list,
+  object,
+  optional,
+  text,
+  type Codec,
+  type TypeOf,
+} from '@atoll/core/encoding/codec.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -34,7 +43,9 @@ const beginning: Progress = { entities: 0, differences: noDifferences, named: []
 const storedResults = object({
   /** The database that made them: a copy of it has verified nothing. */
   actor: text(200),
-  last: optional(object({ endedMillis: count(), isDeep: flag, isComplete: flag, entities: count(), findings: count() })),
+  last: optional(
+    object({ endedMillis: count(), isDeep: flag, isComplete: flag, entities: count(), findings: count() }),
+  ),
   completeMillis: optional(count()),
   differences,
   /** A deep run has found some of the differences, so only a deep run ends them. */
@@ -69,16 +80,24 @@ export class VerificationRuns {
       entities: before.entities + comparison.entities,
       isComplete: before.isComplete && skipped.length === 0,
     };
-    if (request.type === undefined && (!now.position || findings.length > 0)) await this.save(now, request.isDeep);
-    return { entities: comparison.entities, findings, skipped, next: now.position && this.tokenOf(request, now) };
+    if (request.type === undefined && (!now.position || findings.length > 0))
+      await this.save(now, request.isDeep);
+    return {
+      entities: comparison.entities,
+      findings,
+      skipped,
+      next: now.position && this.tokenOf(request, now),
+    };
   }
 
   /** Also sets the gauges. */
   async results(): Promise<Results> {
     const { log, identity, telemetry } = this.context;
     const stored = decodeOrNothing(storedResults, await log.verificationRecord('results'));
-    const results: Results = stored?.actor === identity.actor ? stored : { differences: noDifferences, needsDeepRun: false };
-    for (const cause of causes) telemetry.gauge('verification_differences', results.differences[cause], { cause });
+    const results: Results =
+      stored?.actor === identity.actor ? stored : { differences: noDifferences, needsDeepRun: false };
+    for (const cause of causes)
+      telemetry.gauge('verification_differences', results.differences[cause], { cause });
     telemetry.gauge('verification_complete_timestamp_seconds', (results.completeMillis ?? 0) / 1_000);
     return results;
   }
@@ -88,7 +107,9 @@ export class VerificationRuns {
     const named = new Set(before.named);
     const counts = { ...before.differences };
     const findings = found.filter(({ region, entity, event, cause }) => {
-      const name = this.context.hashing.sha256OfText(`${region} ${entity ? entityKey(entity) : event}`).slice(0, 8);
+      const name = this.context.hashing
+        .sha256OfText(`${region} ${entity ? entityKey(entity) : event}`)
+        .slice(0, 8);
       if (named.has(name)) return event !== undefined;
       if (named.size === findingsMax) return false;
       named.add(name);
@@ -106,7 +127,8 @@ export class VerificationRuns {
     const isComplete = !run.position && run.isComplete;
     const isReplacing = isComplete && (isDeep || !before.needsDeepRun);
     const counts = { ...run.differences };
-    if (!isReplacing) for (const cause of causes) counts[cause] = Math.max(counts[cause], before.differences[cause]);
+    if (!isReplacing)
+      for (const cause of causes) counts[cause] = Math.max(counts[cause], before.differences[cause]);
     const findings = run.named.length;
     const results = {
       ...before,
@@ -131,10 +153,14 @@ export class VerificationRuns {
     if (request.after === undefined) return beginning;
     const { hashing, tokenAuth, identity } = this.context;
     const [body = '', mac = ''] = request.after.split('.');
-    const bytes = tokenAuth.verify(identity.region, signedText(request, body), mac) && hashing.fromBase64Url(body);
+    const bytes =
+      tokenAuth.verify(identity.region, signedText(request, body), mac) && hashing.fromBase64Url(body);
     const run = bytes && decodeOrNothing(progress, hashing.fromUtf8(bytes));
     if (run) return run;
-    throw new OperatingError('invalid_request', '`after` must be the `next` of the same verification in this region');
+    throw new OperatingError(
+      'invalid_request',
+      '`after` must be the `next` of the same verification in this region',
+    );
   }
 }
 

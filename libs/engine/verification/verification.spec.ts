@@ -48,7 +48,10 @@ async function verify(world: MemoryWorld, request: VerificationRequest) {
   return { found: Object.fromEntries(found), skipped: [...skipped], entities };
 }
 
-async function worldWith(ids: readonly string[], options: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
+async function worldWith(
+  ids: readonly string[],
+  options: Partial<MemoryWorldOptions> = {},
+): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, ...options });
   for (const region of ['us', 'eu']) {
     for (const id of ids) await like(world, region, id);
@@ -101,8 +104,18 @@ async function deleteEvents(world: MemoryWorld, id: string): Promise<void> {
   for (const database of world.databases.values()) {
     const state = decodeEntity(type, JSON.parse(database.entities.get(`likes/${id}`)!.state) as Json);
     const base = canonicalText(encodeBase(type, { state, known: state.seen, untilMillis: 0 }));
-    const change = { entity, base, events: state.events, eventsBefore: 0, upTo: state.seen, kept: [], untilMillis: 0 };
-    await new MemoryEventLog(database).deleteEvents({ shard, ownerEpoch: database.shard(shard).ownerEpoch }, [change]);
+    const change = {
+      entity,
+      base,
+      events: state.events,
+      eventsBefore: 0,
+      upTo: state.seen,
+      kept: [],
+      untilMillis: 0,
+    };
+    await new MemoryEventLog(database).deleteEvents({ shard, ownerEpoch: database.shard(shard).ownerEpoch }, [
+      change,
+    ]);
   }
 }
 
@@ -263,7 +276,11 @@ describe('a verification', () => {
     const world = await worldWith(['a'], { timing: new Map([['us', { verifyMillis: 2_000 }]]) });
     changeEvent(world, 'a', () => []);
     const { verificationRecords } = world.databases.get('us')!;
-    await world.clock.until(() => verificationRecords.get('results')?.includes('"findings":1') === true, 'a run finds it', 60_000);
+    await world.clock.until(
+      () => verificationRecords.get('results')?.includes('"findings":1') === true,
+      'a run finds it',
+      60_000,
+    );
     expect((await verify(world, { isDeep: false })).found).toEqual({});
     expect((await world.run(world.region('us').verificationResults())).differences.log).toBe(1);
     expect((await verify(world, { isDeep: true })).found).toEqual({ 'eu a': 'log' });
@@ -313,7 +330,9 @@ describe('a repair', () => {
     const world = await worldWith(['a'], { regions: ['ap', 'us', 'eu'] });
     changeEvent(world, 'a', () => []);
     lie(world, (response) =>
-      response.kind === 'stored' ? { kind: 'stored', text: response.text!.replace('"by":1', '"by":7') } : response,
+      response.kind === 'stored'
+        ? { kind: 'stored', text: response.text!.replace('"by":1', '"by":7') }
+        : response,
     );
     expect(await repair(world, 'a')).toBe('repaired');
     expect((await verify(world, { isDeep: true })).found).toEqual({});
@@ -323,7 +342,9 @@ describe('a repair', () => {
     const world = await worldWith(['a']);
     await deleteEvents(world, 'a');
     damageBase(world, 'a');
-    lie(world, (response) => (response.kind === 'examined' ? { ...response, entities: [{ replay: 'false' }] } : response));
+    lie(world, (response) =>
+      response.kind === 'examined' ? { ...response, entities: [{ replay: 'false' }] } : response,
+    );
     expect(await repair(world, 'a')).toBe('refused');
     expect(await repair(world, 'a', { from: 'us' })).toBe('repaired');
     world.changedResponses.clear();
@@ -335,7 +356,10 @@ describe('a repair', () => {
   it('is refused to another region', async () => {
     const world = await worldWith(['a']);
     const entity = { type: 'likes', id: 'a', shard: world.shardOf('likes', 'a') };
-    const payload = encodeRequest({ kind: 'rebuild', ...entity, baseBefore: testHashing.sha256OfText('') }, testHashing);
+    const payload = encodeRequest(
+      { kind: 'rebuild', ...entity, baseBefore: testHashing.sha256OfText('') },
+      testHashing,
+    );
     const response = await world.run(world.region('eu').handlers.request('ap', payload));
     expect(() => decodeResponse(response, testHashing)).toThrow('only an operator of this region');
   });

@@ -106,7 +106,12 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
     const entity = { type: 'cart', id: 'reused' };
     const { bases, entities } = apiServers.databases.get('us')!;
     const { shard, state } = entities.get('cart/reused')!;
-    bases.set('cart/reused', { entity, shard, events: 1, state: `{"known":{},"state":${state},"untilMillis":1}` });
+    bases.set('cart/reused', {
+      entity,
+      shard,
+      events: 1,
+      state: `{"known":{},"state":${state},"untilMillis":1}`,
+    });
     return get(`/v1/entities/cart/reused/past?before=${body.dot}`).finally(() => bases.clear());
   },
   position_expired() {

@@ -74,7 +74,11 @@ async function copyUntil(ended: AbortSignal, source: CopySource, copy: CopyTarge
     const read = (reader: CopyReader) => reader.tables(after, limitsDefault.copyPageBytesMax);
     const page = await source.read(id, read);
     assert(page !== undefined, 'the snapshot lasts');
-    const step: CopyStep = { progress, tables: page.rows, ...(after === undefined && { discards: 'tables' }) };
+    const step: CopyStep = {
+      progress,
+      tables: page.rows,
+      ...(after === undefined && { discards: 'tables' }),
+    };
     assert(await copy.store(steps, step), 'one process stores the copy');
     rows += page.count;
     after = page.next;

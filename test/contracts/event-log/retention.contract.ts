@@ -40,7 +40,7 @@ export function retentionContract(opened: Opened): void {
     expect(await log.deleteEvents(owner, [change])).toBe(2);
     expect(await stored()).toEqual([2, 4, 5]);
     expect(await log.bases([cart('2'), cart('1')], Infinity)).toEqual([undefined, '"ä"']);
-    expect(await log.bases([cart('1')], 1)).toEqual([null]);
+    expect(await log.bases([cart('1'), cart('2')], 1)).toEqual(['"ä"']);
     expect(await log.checkpoint(cart('1'))).toBeUndefined();
     expect(await log.lastDeleted()).toEqual([
       { shard: 0, type: 'cart', dot: { actor, seq: 3 }, untilMillis: 7 },

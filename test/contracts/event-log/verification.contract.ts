@@ -16,7 +16,8 @@ export function verificationContract(opened: Opened): void {
 
   test('reads events after a gap, and restores a missing and a damaged one', async () => {
     const { log } = opened();
-    const eventAt = (seq: number, id = '1') => storedEvent({ dot: { actor: otherActor, seq }, entity: cart(id) });
+    const eventAt = (seq: number, id = '1') =>
+      storedEvent({ dot: { actor: otherActor, seq }, entity: cart(id) });
     const events = [eventAt(1, 'wrong'), eventAt(3)];
     await (await Writer.of(log)).write({ events, cursors: [cursorRow(otherActor, 3)] });
     const range = { shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 100_000 };
@@ -36,15 +37,26 @@ export function verificationContract(opened: Opened): void {
     await log.saveCheckpoint({ entity, shard: 0, events: 1, state: '{}' });
     const { fence } = writer.next({});
     const row = { state: '{"state":2}', value: null };
-    const change = { entity, shard: 0, fence, row, baseBefore: undefined, base: { state: '{"base":1}', events: 1 } };
+    const change = {
+      entity,
+      shard: 0,
+      fence,
+      row,
+      baseBefore: undefined,
+      base: { state: '{"base":1}', events: 1 },
+    };
     expect(await log.replaceEntity({ ...change, fence: { ...fence, batch: fence.batch - 1 } })).toBe(false);
     expect(await log.replaceEntity({ ...change, baseBefore: '{}' })).toBe(false);
     expect(await log.entityRows('cart', '', 10, 1_000)).toEqual([entityRow(entity)]);
     expect(await log.replaceEntity(change)).toBe(true);
     expect(await log.entityRows('cart', '', 10, 1_000)).toEqual([{ entity, shard: 0, ...row }]);
     expect(await log.checkpoint(entity)).toBeUndefined();
-    expect(await log.replaceEntity({ ...change, row: undefined, baseBefore: '{"base":1}', base: undefined })).toBe(true);
-    expect(await log.entityRows('cart', '', 10, 1_000)).toEqual([{ entity, shard: 0, state: '', value: null }]);
+    expect(
+      await log.replaceEntity({ ...change, row: undefined, baseBefore: '{"base":1}', base: undefined }),
+    ).toBe(true);
+    expect(await log.entityRows('cart', '', 10, 1_000)).toEqual([
+      { entity, shard: 0, state: '', value: null },
+    ]);
   });
 
   test('keeps the records of verifications for all processes', async () => {

@@ -196,7 +196,8 @@ export function replayPast(
   const later = events.filter(({ time }) => time.wallMillis > atMillis);
   const left = withoutErased(events);
   const earlier = events.filter(
-    (event) => !left.includes(event) || !later.some((one) => one === event || includes(event.context, one.dot)),
+    (event) =>
+      !left.includes(event) || !later.some((one) => one === event || includes(event.context, one.dot)),
   );
   const reader = { actor: database.identity.actor, isStable: () => true };
   return { atMillis, value: entityValue(type, rebuildFromLog(type, earlier), reader) };

@@ -32,7 +32,8 @@ export class DeletedEvents {
       this.events.set(formatDot(record, shard), { shard, record, discarded: discarded.get(dotKey(record)) });
     }
     const ofRegion = getOrPut(this.conflicts, database.identity.region, () => new Map<string, ConflictRow>());
-    for (const conflict of conflicts) if (!database.conflicts.has(conflict.id)) ofRegion.set(conflict.id, conflict);
+    for (const conflict of conflicts)
+      if (!database.conflicts.has(conflict.id)) ofRegion.set(conflict.id, conflict);
     return result;
   }
 
@@ -50,7 +51,10 @@ export class DeletedEvents {
       const { at, found } = findSeq(stream, record.seq);
       if (found) continue;
       const isKnown = includes(lastDeletedVector([...table.lastDeleted.values()]), record);
-      check(isKnown, `§16: ${database.identity.region} lacks ${formatDot(record, shard)}, and has not deleted it`);
+      check(
+        isKnown,
+        `§16: ${database.identity.region} lacks ${formatDot(record, shard)}, and has not deleted it`,
+      );
       stream.splice(at, 0, record);
       getOrPut(table.histories, entityKey(record.entity), () => []).push(record);
       if (discarded) table.discarded.set(dotKey(record), discarded);
@@ -58,7 +62,9 @@ export class DeletedEvents {
     for (const [id, conflict] of this.conflicts.get(database.identity.region) ?? []) {
       check(resolvedBy(conflict.resolutions) !== null, `§16: the open conflict ${id} was deleted`);
       // A later erasure would have withdrawn it.
-      const { state } = storedEntities(whole).find(({ entity }) => entityKey(entity) === entityKey(conflict.entity))!;
+      const { state } = storedEntities(whole).find(
+        ({ entity }) => entityKey(entity) === entityKey(conflict.entity),
+      )!;
       if (state.erased && includes(state.erased.events, conflict.low)) continue;
       if (!whole.conflicts.has(id)) whole.conflicts.set(id, conflict);
     }

@@ -144,9 +144,12 @@ export class SimLog implements EventLog {
     this.call(() => this.inner.listEntities(...args));
   readonly entityRows: EventLog['entityRows'] = (...args) => this.call(() => this.inner.entityRows(...args));
   readonly eventRows: EventLog['eventRows'] = (...args) => this.call(() => this.inner.eventRows(...args));
-  readonly restoreEvent: EventLog['restoreEvent'] = (...args) => this.call(() => this.inner.restoreEvent(...args));
-  readonly replaceEntity: EventLog['replaceEntity'] = (...args) => this.call(() => this.inner.replaceEntity(...args));
-  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) => this.call(() => this.inner.saveVerificationRecord(...args));
+  readonly restoreEvent: EventLog['restoreEvent'] = (...args) =>
+    this.call(() => this.inner.restoreEvent(...args));
+  readonly replaceEntity: EventLog['replaceEntity'] = (...args) =>
+    this.call(() => this.inner.replaceEntity(...args));
+  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) =>
+    this.call(() => this.inner.saveVerificationRecord(...args));
   /** Draws no latency: each process reads it once a minute, which must not change the other random numbers of a run. */
   readonly verificationRecord: EventLog['verificationRecord'] = (name) => this.inner.verificationRecord(name);
   readonly listStates: EventLog['listStates'] = (...args) => this.call(() => this.inner.listStates(...args));
@@ -174,17 +177,24 @@ export class SimLog implements EventLog {
   readonly mutationHorizonMillis: EventLog['mutationHorizonMillis'] = () =>
     this.call(() => this.inner.mutationHorizonMillis());
   readonly bases: EventLog['bases'] = (...args) => this.afterDeletions(() => this.inner.bases(...args));
-  readonly deleteEvents: EventLog['deleteEvents'] = (...args) => this.deleting(args[0].shard, () => this.inner.deleteEvents(...args));
-  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) => this.deleting(args[0].shard, () => this.inner.deleteDiscarded(...args));
-  readonly lastDeleted: EventLog['lastDeleted'] = (...args) => this.afterDeletions(() => this.inner.lastDeleted(...args));
+  readonly deleteEvents: EventLog['deleteEvents'] = (...args) =>
+    this.deleting(args[0].shard, () => this.inner.deleteEvents(...args));
+  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) =>
+    this.deleting(args[0].shard, () => this.inner.deleteDiscarded(...args));
+  readonly lastDeleted: EventLog['lastDeleted'] = (...args) =>
+    this.afterDeletions(() => this.inner.lastDeleted(...args));
   readonly marks: EventLog['marks'] = (...args) => this.call(() => this.inner.marks(...args));
   readonly addMark: EventLog['addMark'] = (...args) => this.call(() => this.inner.addMark(...args));
   readonly entitiesIn: EventLog['entitiesIn'] = (...args) => this.call(() => this.inner.entitiesIn(...args));
-  readonly retentionProgress: EventLog['retentionProgress'] = (...args) => this.call(() => this.inner.retentionProgress(...args));
-  readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) => this.call(() => this.inner.saveRetentionProgress(...args));
+  readonly retentionProgress: EventLog['retentionProgress'] = (...args) =>
+    this.call(() => this.inner.retentionProgress(...args));
+  readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) =>
+    this.call(() => this.inner.saveRetentionProgress(...args));
   readonly erasuresOf: EventLog['erasuresOf'] = (...args) => this.call(() => this.inner.erasuresOf(...args));
-  readonly openErasures: EventLog['openErasures'] = (...args) => this.afterDeletions(() => this.inner.openErasures(...args));
-  readonly completeErasure: EventLog['completeErasure'] = (...args) => this.call(() => this.inner.completeErasure(...args));
+  readonly openErasures: EventLog['openErasures'] = (...args) =>
+    this.afterDeletions(() => this.inner.openErasures(...args));
+  readonly completeErasure: EventLog['completeErasure'] = (...args) =>
+    this.call(() => this.inner.completeErasure(...args));
   readonly checkWritable: EventLog['checkWritable'] = () => this.call(() => this.inner.checkWritable());
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
 

@@ -39,11 +39,25 @@ const simTiming: Timing = {
 };
 
 /** The shortest history has 5 marks, which follow each other as soon as they are stable. */
-const retentionTiming: Timing = { ...simTiming, retentionCheckMillis: 50, markMillis: 70, historyDayMillis: 50 };
+const retentionTiming: Timing = {
+  ...simTiming,
+  retentionCheckMillis: 50,
+  markMillis: 70,
+  historyDayMillis: 50,
+};
 
 function withHistoryDays(types: EntityTypes, { expires }: Shape): EntityTypes {
   // Types with different histories leave gaps in a stream.
-  return new Map([...types].map(([name, type], index) => [name, { ...type, historyDays: index % 3 === 2 ? 14 : 7, ...(expires && type.consistency === 'eventual' && { expires }) }]));
+  return new Map(
+    [...types].map(([name, type], index) => [
+      name,
+      {
+        ...type,
+        historyDays: index % 3 === 2 ? 14 : 7,
+        ...(expires && type.consistency === 'eventual' && { expires }),
+      },
+    ]),
+  );
 }
 
 /** Longest time until a crashed process is restarted. */
@@ -346,7 +360,7 @@ export class SimWorld {
         tally: this.tally,
         newActor: () => `${region}~${(site.actors += 1)}`,
         committed: (memory, parts) => this.observer.committed(memory, parts),
-      deleted: this.observer.deleted,
+        deleted: this.observer.deleted,
         confirmed: () => this.observer.databaseConfirmed(region),
         copied: () => this.observer.databaseCopied(region),
       },

@@ -227,7 +227,10 @@ async function checkEnd(run: Run): Promise<void> {
   // States are computed again in the background after a revision.
   await eventually(world, () => whyOutdated(world.databases));
   const databases = world.databases.map((database) => observer.deleted.restoredTo(database));
-  check(!world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0, '§16: a region has met a gap in its log');
+  check(
+    !world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0,
+    '§16: a region has met a gap in its log',
+  );
   checkConverged(databases);
   const hasTwin = (region: string): boolean =>
     databases[0]!.shards.some(({ cursors }) => cursors.has(twinOf(region)));
@@ -283,7 +286,9 @@ async function checkPast({ world, swarm, random }: Run): Promise<void> {
       service.readPast(entity, { atMillis }, { maxWaitMillis: 1_000 }),
     );
     if (read instanceof OperatingError && read.code === 'history_deleted') {
-      const { untilMillis } = JSON.parse(memory.bases.get(entityKey(entity))!.state) as { untilMillis: number };
+      const { untilMillis } = JSON.parse(memory.bases.get(entityKey(entity))!.state) as {
+        untilMillis: number;
+      };
       check(atMillis < untilMillis, `§16: ${entityKey(entity)} has no past at ${atMillis} in ${region}`);
       continue;
     }

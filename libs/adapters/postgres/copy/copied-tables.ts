@@ -17,7 +17,6 @@ const notCopied: ReadonlySet<string> = new Set([
   'process',
   'process_secret',
   'published_offset',
-  'consumer_offset',
   'freshness',
   'entity_index',
   'index_entry',

@@ -4,7 +4,7 @@ import type { BaseChange, LastDeleted, OwnedShard } from '@atoll/engine/ports/re
 import { readDot } from '../actors.js';
 import type { Connections } from '../connections.js';
 import { isServerChecked } from '../ownership.js';
-import { int8Array, textArray } from '../protocol/binary-array.js';
+import { int8Array, textArray, writeTextArray } from '../protocol/binary-array.js';
 import type { Statement } from '../protocol/binary-query.js';
 
 /** For statements that begin with the parameters of `OwnedShard`. It takes no lock, so that no commit waits for a deletion. */
@@ -21,7 +21,7 @@ const readBases: Statement = {
       from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
       left join atoll.base on base.entity_type = wanted.type and base.entity_id = wanted.id
     ) as found
-    where coalesce(before, 0) < $3::int8
+    where coalesce(before, 0) < $3::int4
     order by at`,
   binaryColumns: [true],
 };
@@ -31,10 +31,11 @@ export async function bases(
   entities: readonly EntityRef[],
   bytesMax: number,
 ): Promise<readonly (string | undefined)[]> {
-  const rows = await connections.run(readBases, [
-    textArray(entities.map(({ type }) => type)),
-    textArray(entities.map(({ id }) => id)),
-    Math.min(bytesMax, Number.MAX_SAFE_INTEGER),
+  const [types, ids] = [entities.map(({ type }) => type), entities.map(({ id }) => id)];
+  const rows = await connections.runBinary(readBases, [
+    (to) => writeTextArray(to, types),
+    (to) => writeTextArray(to, ids),
+    (to) => to.int32(Math.min(bytesMax, 2 ** 31 - 1)),
   ]);
   return rows.map(([state]) => (state as string | null) ?? undefined);
 }
@@ -167,7 +168,13 @@ export async function deleteDiscarded(
   upTo: VersionVector,
 ): Promise<number> {
   const vector = [textArray([...upTo.keys()]), int8Array([...upTo.values()])];
-  const [row] = await connections.run(deleteDiscardedEvents, [shard, ownerEpoch, type, id ?? null, ...vector]);
+  const [row] = await connections.run(deleteDiscardedEvents, [
+    shard,
+    ownerEpoch,
+    type,
+    id ?? null,
+    ...vector,
+  ]);
   return Number(row?.[0]);
 }
 

@@ -19,9 +19,20 @@ const upsertEvent: Statement = {
     set entity_type = excluded.entity_type, entity_id = excluded.entity_id, hash = excluded.hash, bytes = excluded.bytes`,
 };
 
-export async function restoreEvent(connections: Connections, { event, hash, bytes }: StoredEvent): Promise<void> {
+export async function restoreEvent(
+  connections: Connections,
+  { event, hash, bytes }: StoredEvent,
+): Promise<void> {
   const { shard, dot, entity } = event;
-  await connections.run(upsertEvent, [shard, dot.actor, dot.seq, entity.type, entity.id, hash, Buffer.from(bytes)]);
+  await connections.run(upsertEvent, [
+    shard,
+    dot.actor,
+    dot.seq,
+    entity.type,
+    entity.id,
+    hash,
+    Buffer.from(bytes),
+  ]);
 }
 
 /** The triggers of the indexes replace the entries of the entity. */
@@ -36,7 +47,10 @@ export function replaceEntity(
       'select from atoll.shard_owner where shard = $1::int2 and owner_epoch = $2::int8 and batch = $3::int8 for share',
       [shard, fence.ownerEpoch, fence.batch],
     );
-    const bases = await client.query<{ state: Buffer }>(`select state from atoll.base where ${isOfEntity} for update`, key);
+    const bases = await client.query<{ state: Buffer }>(
+      `select state from atoll.base where ${isOfEntity} for update`,
+      key,
+    );
     if (owned.rowCount === 0 || bases.rows[0]?.state.toString() !== baseBefore) return false;
     if (base)
       await client.query(
