@@ -65,6 +65,8 @@ const rareSituations = [
   'unfinished move-type, forward',
   'batches_fenced_total',
   'events_deleted_total',
+  'database copied',
+  'position expired',
   'escrow_revocations_total',
   'events_quarantined_total',
 ];

@@ -15,7 +15,7 @@ import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle } from './causal-oracle.js';
 import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
-import { DeletedEvents } from './deleted-events.js';
+import { deletedFrom, withDeleted } from './deleted-events.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
 import { StrongChecks } from './strong-checks.js';
@@ -32,7 +32,6 @@ export class Observer {
   readonly lost = new Set<string>();
   /** Events that a replaced database had not discarded. The runbook of forks lists those that the others have. */
   readonly replaced = new Set<string>();
-  readonly deleted = new DeletedEvents();
   lostDatabases = 0;
   /** A decided strong event is among the lost ones: a majority of the members has lost its database. */
   hasLostDecisions = false;
@@ -138,10 +137,10 @@ export class Observer {
   /** Notes what is lost with a database. */
   volumeReplaced(before: MemoryDatabase, next: MemoryDatabase): void {
     const { region, actor } = next.identity;
-    const { databases } = this.world;
+    const databases = this.world.databases.map(withDeleted);
     this.lostDatabases += 1;
     let lacksCommits = before.identity.actor !== actor;
-    for (const [shard, table] of before.shards.entries()) {
+    for (const [shard, table] of withDeleted(before).shards.entries()) {
       lacksCommits ||= table.batch !== next.shard(shard).batch;
       for (const [of, records] of table.events) {
         this.storedBefore.set(
@@ -232,8 +231,11 @@ export class Observer {
 
   /** The version of an entity includes a discarded event only together with a later one of its actor. */
   private isDiscarded(shard: number, dot: Dot): boolean {
-    if (this.deleted.wasDiscarded(shard, dot)) return true;
-    return this.world.databases.some((one) => one.shard(shard).discarded.has(dotKey(dot)));
+    return this.world.databases.some(
+      (one) =>
+        one.shard(shard).discarded.has(dotKey(dot)) ||
+        deletedFrom(one).events.get(formatDot(dot, shard))?.discarded !== undefined,
+    );
   }
 
   /** PROTOCOL §9: the other regions do not wait for a removed one, so tokens and dependencies no longer name what it lacks. */

@@ -11,7 +11,7 @@ import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { ManualClock } from '@atoll/simulation/manual-clock.js';
-import type { DeletedEvents } from '../checks/deleted-events.js';
+import { recordDeletion } from '../checks/deleted-events.js';
 import type { ProcessLife } from './process-life.js';
 
 /** Probability of each fault per commit. */
@@ -45,7 +45,6 @@ export interface SimDatabase {
   readonly newActor: () => string;
   /** Called after every commit, to check invariants. */
   readonly committed: (memory: MemoryDatabase, parts: readonly ShardCommit[]) => void;
-  readonly deleted: DeletedEvents;
   /** Called when a process decides that the database lacks nothing. */
   readonly confirmed: () => void;
   /** Called when the database has become a copy of another one. */
@@ -199,7 +198,7 @@ export class SimLog implements EventLog {
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
 
   private deleting(shard: number, deletion: () => Promise<number>): Promise<number> {
-    return this.call(() => this.database.deleted.during(this.connected.memory, shard, deletion));
+    return this.call(() => recordDeletion(this.connected.memory, shard, deletion));
   }
 
   /** Draws no latency in a database that has all its events, so that the other random numbers of such a run stay as they are. */

@@ -360,7 +360,6 @@ export class SimWorld {
         tally: this.tally,
         newActor: () => `${region}~${(site.actors += 1)}`,
         committed: (memory, parts) => this.observer.committed(memory, parts),
-        deleted: this.observer.deleted,
         confirmed: () => this.observer.databaseConfirmed(region),
         copied: () => this.observer.databaseCopied(region),
       },

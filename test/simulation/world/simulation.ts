@@ -14,6 +14,7 @@ import {
   whyNotQuiet,
   whyOutdated,
 } from '../checks/commit-checks.js';
+import { withDeleted } from '../checks/deleted-events.js';
 import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
 import { Pages } from '../pages/pages.js';
 import { Client, request } from './clients.js';
@@ -226,7 +227,7 @@ async function checkEnd(run: Run): Promise<void> {
   const { observer } = world;
   // States are computed again in the background after a revision.
   await eventually(world, () => whyOutdated(world.databases));
-  const databases = world.databases.map((database) => observer.deleted.restoredTo(database));
+  const databases = world.databases.map(withDeleted);
   check(
     !world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0,
     '§16: a region has met a gap in its log',
@@ -278,7 +279,7 @@ async function checkPast({ world, swarm, random }: Run): Promise<void> {
   for (const entity of swarm.entities) {
     const region = random.pick(world.regions);
     const { memory } = world.database(region);
-    const reader = { database: world.observer.deleted.restoredTo(memory), release: world.releaseOf(region) };
+    const reader = { database: withDeleted(memory), release: world.releaseOf(region) };
     const past = replayPast(reader, entity, (times) => random.pick(times));
     if (!past) continue;
     const { atMillis } = past;

@@ -88,9 +88,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const isRestored = disasters.includes('restores') || disasters.includes('forks');
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
-    .filter((feature) => feature !== 'twin' || !isRestored)
-    // After a disaster, the operator may start a region with an empty database, which fetching cannot fill.
-    .filter((feature) => feature !== 'retention' || disasters.length === 0);
+    .filter((feature) => feature !== 'twin' || !isRestored);
   // Erasures and expiry need marks. The checks of screens know neither.
   const hasMarks = drawn.includes('retention') && !drawn.includes('pages');
   const kept = drawn.filter((feature) => hasMarks || (feature !== 'erasures' && feature !== 'expiry'));
