@@ -190,6 +190,7 @@ export const listQuery = z.strictObject({
   after: entityId.optional().meta({ description: 'Last id of the previous page' }),
   limit,
   removed: flag.meta({ description: 'Adds `removed` to each entity. Also lists a removed type' }),
+  deleted: flag.meta({ description: 'Also lists deleted entities, with the value null' }),
 });
 const bound = z
   .union([z.string(), z.number(), z.boolean()], { error: 'It must be a text, a number or a boolean.' })

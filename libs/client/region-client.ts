@@ -78,10 +78,10 @@ export interface RegionClient {
   read(entity: EntityRef, options?: CallOptions): Promise<EntityRead>;
   /** At most 500 ids. One entry per id, in the same order. */
   readMany(type: string, ids: readonly string[], options?: ReadManyOptions): Promise<EntityPage>;
-  /** With `removed`, each entity also has the values that reads do not show any more. */
+  /** With `removed`, each entity also has the values that reads do not show any more. With `deleted`, deleted entities are listed too. */
   list(
     type: string,
-    page: PageQuery & { readonly removed?: boolean },
+    page: PageQuery & { readonly removed?: boolean; readonly deleted?: boolean },
     options?: CallOptions,
   ): Promise<EntityPage>;
   query(type: string, query: EntityQuery, options?: CallOptions): Promise<QueryPage>;

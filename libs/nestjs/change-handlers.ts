@@ -141,14 +141,10 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   private async follow({ type, label, key, positions, call }: Handler, after: string): Promise<void> {
-    const onExpired = (): void =>
-      this.logger.warn(
-        `${label} gets all entities again, because changes after its position were deleted. It misses deletes`,
-      );
     const feed = this.atoll
       .session()
       .entities(type as never)
-      .follow(undefined, { after, onExpired });
+      .follow(undefined, { after });
     this.feeds.add(feed);
     try {
       for await (const change of feed) {

@@ -317,9 +317,10 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     after: string | undefined,
     limit: number,
     bytesMax = Infinity,
+    withDeleted = false,
   ): Promise<readonly ListedRow[]> {
     this.requireCheckedServer();
-    const page = this.entitiesOf(type)
+    const page = this.entitiesOf(type, withDeleted)
       .filter((row) => after === undefined || compareBytes(row.entity.id, after) > 0)
       .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
       .slice(0, limit);
@@ -562,9 +563,9 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
   }
 
   /** The entities of a type that exist. */
-  private entitiesOf(type: string): readonly EntityRow[] {
+  private entitiesOf(type: string, withDeleted = false): readonly EntityRow[] {
     return [...this.database.entities.values()].filter(
-      (row) => row.entity.type === type && row.value !== null,
+      (row) => row.entity.type === type && (withDeleted || row.value !== null),
     );
   }
 

@@ -361,24 +361,23 @@ describe('a client of several regions', () => {
     await reading;
   });
 
-  it('continues with a list when the changes after its position were deleted', async () => {
+  it('continues with a list when the changes after its position were deleted, and loses no delete', async () => {
     const session = client('eu').session();
-    const [before, later] = [newId(), newId()];
-    const { dot } = await session.cart.change(before, add('tea', 1));
-    const { shard, ...deleted } = parseDot(dot)!;
+    const [kept, removed, later] = [newId(), newId(), newId()];
+    for (const id of [kept, removed]) await session.cart.change(id, add('tea', 1));
+    const { shard, dot } = parseDot((await session.cart.delete(removed)).dot)!;
     const { lastDeleted } = servers.databaseOf('eu').shard(shard);
-    lastDeleted.set('', { shard, type: 'cart', ...deleted, untilMillis: 1 });
-    let expiries = 0;
-    const feed = session.cart.follow(undefined, { after: 'beginning', onExpired: () => (expiries += 1) });
-    const positions = new Map<string, string>();
-    for await (const { id, position } of feed) {
+    lastDeleted.set('', { shard, type: 'cart', dot, untilMillis: 1 });
+    const exists = new Map<string, boolean[]>();
+    for await (const { id, value, position } of session.cart.follow(undefined, { after: 'beginning' })) {
       // During the list.
-      if (positions.size === 0) await session.cart.change(later, add('tea', 1));
-      positions.set(id, position);
-      if (id === later && position !== 'beginning') break;
+      if (exists.size === 0) await session.cart.change(later, add('tea', 1));
+      exists.set(id, [...(exists.get(id) ?? []), value !== null]);
+      if (id === later && position !== 'beginning' && exists.has(kept) && exists.has(removed)) break;
     }
     lastDeleted.clear();
-    expect([expiries, positions.has(before)]).toEqual([1, true]);
+    // A feed has two notices for the removed one.
+    expect([exists.get(kept), exists.get(removed)]).toEqual([[true], [false]]);
   });
 
   it.each(['open', 'close'] as const)('stops a feed that has not started yet (%s)', async (state) => {

@@ -106,13 +106,19 @@ export function entityOperations(context: ApiContext) {
     async list(
       request: RequestContext,
       type: string,
-      page: { readonly after?: string | undefined; readonly limit: number; readonly removed?: boolean },
+      page: {
+        readonly after?: string | undefined;
+        readonly limit: number;
+        readonly removed?: boolean;
+        readonly deleted?: boolean;
+      },
     ): Promise<Result<EntitiesResponse>> {
       const known = page.removed ? assertKnownType(context, type) : assertType(context, type);
       await waitForSession(context, request, type);
       const { outcomes, isLast } = await service.list(type, page.after, {
         limit: page.limit,
         bytesMax: pageBytesMax,
+        withDeleted: page.deleted === true,
       });
       const next = isLast ? null : (outcomes.at(-1)?.entity.id ?? null);
       const entities = outcomes.map((outcome) => ({

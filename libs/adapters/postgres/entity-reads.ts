@@ -154,7 +154,7 @@ const readEntityPage: Statement = {
       select page.*, sum(octet_length(state)) over (order by id rows unbounded preceding) - octet_length(state) as before
       from (
         select * from atoll.entity
-        where entity.type = $1 and entity.id > $2 and entity.value is not null
+        where entity.type = $1 and entity.id > $2 and (entity.value is not null or $5::bool)
         order by entity.id limit $3::int8
       ) as page
     ) as entity
@@ -169,8 +169,11 @@ export async function listEntities(
   after: string | undefined,
   limit: number,
   bytesMax = Number.MAX_SAFE_INTEGER,
+  withDeleted = false,
 ): Promise<readonly ListedRow[]> {
-  return (await connections.run(readEntityPage, [type, after ?? '', limit, bytesMax])).map(readListed);
+  return (await connections.run(readEntityPage, [type, after ?? '', limit, bytesMax, withDeleted])).map(
+    readListed,
+  );
 }
 
 /** Keeps a leading byte order mark: it is part of the text. */

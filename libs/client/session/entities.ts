@@ -46,11 +46,6 @@ type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
 interface FollowOptions {
   /** The `position` of a change, a barrier, or `beginning` for all changes since the first. Default: what the session has seen. */
   readonly after?: string | undefined;
-  /**
-   * Awaited when the changes after the position were deleted, before the entities are delivered as they are now. Entities that were
-   * deleted meanwhile are not among them, so a copy of a whole type has to be emptied here.
-   */
-  readonly onExpired?: () => unknown;
 }
 
 /** A change that was applied, by whichever region made it. `value` is the latest one and may contain later changes. */
@@ -214,15 +209,13 @@ export class Entities<E> implements EntityApi<E> {
     return this.write({ ...options, type: this.type, id, delete: true });
   }
 
-  follow(id?: string, { after, onExpired }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
+  follow(id?: string, { after }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
     const { failover, tokens } = this.context;
     const start = after ?? tokens.all;
     const { type } = this;
     return followChanges<Changed<E>>(failover, {
-      async *recover(expired = start ?? 'beginning') {
-        await onExpired?.();
-        return yield* relist(failover, { type, id }, expired) as AsyncGenerator<Changed<E>, string>;
-      },
+      recover: (expired = start ?? 'beginning') =>
+        relist(failover, { type, id }, expired) as AsyncGenerator<Changed<E>, string>,
       queryAfter: (position = start) => ({ type, id, after: position }),
       convert: (notice) => ({
         id: notice.id,

@@ -10,7 +10,7 @@ export interface ListedChange {
 }
 
 /**
- * What a feed delivers in place of deleted changes: the present value of one entity, or of all that exist.
+ * What a feed delivers in place of deleted changes: the present value of one entity, or of all, also of the deleted ones.
  *
  * @param expired the position of all changes but the last one, so that a reader that ends in between gets the whole list again
  * @returns the position from which the feed continues
@@ -26,7 +26,7 @@ export async function* relist(
   do {
     const page = await failover.call(async (region, signal) =>
       id === undefined
-        ? region.list(type, { after }, { session, signal })
+        ? region.list(type, { after, deleted: true }, { session, signal })
         : { entities: [await region.read({ type, id }, { session, signal })], next: null },
     );
     for (const { id, value, version } of page.entities) {

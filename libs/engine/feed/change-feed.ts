@@ -134,9 +134,10 @@ export class ChangeFeed {
   /** @throws OperatingError position_expired */
   private checkNotExpired(deleted: readonly LastDeleted[]): void {
     const { type: wanted } = this.filter;
-    for (const { shard, type, dot } of deleted) {
+    for (const { shard, type, dot, untilMillis } of deleted) {
       if (type !== (wanted ?? type) || dot.seq <= this.deliveredSeq(shard, dot.actor)) continue;
-      const detail = `Changes of ${type} after the position were deleted. Follow from now on, and list the entities again.`;
+      const until = untilMillis === 0 ? '' : `, up to ${new Date(untilMillis).toISOString()}`;
+      const detail = `Changes of ${type} after the position were deleted${until}. Create a barrier, list the entities with deleted=true, and follow from the barrier.`;
       throw new OperatingError('position_expired', detail);
     }
   }

@@ -445,6 +445,7 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
     after: string | undefined,
     limit: number,
     bytesMax?: number,
+    withDeleted?: boolean,
   ): Promise<readonly ListedRow[]>;
   /** As `listEntities`, but only the states, and also those of entities that do not exist, such as deleted ones. */
   listStates(

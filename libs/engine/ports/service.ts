@@ -554,7 +554,7 @@ export interface RegionService {
   list(
     type: string,
     after: string | undefined,
-    page: { readonly limit: number; readonly bytesMax?: number },
+    page: { readonly limit: number; readonly bytesMax?: number; readonly withDeleted?: boolean },
   ): Promise<EntityPage>;
   /**
    * Waits until this region has applied the events of a type that a session token covers.

@@ -14,7 +14,7 @@ import type { EntityCache } from '../shard/entity-cache.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { FoundState, ListedRow } from '../ports/entity-row.js';
 import type { UnappliedRow } from '../ports/event-log.js';
-import type { EntityPage, ReadOptions, ReadOutcome } from '../ports/service.js';
+import type { EntityPage, ReadOptions, ReadOutcome, RegionService } from '../ports/service.js';
 import type { StrongReads } from './strong-reads.js';
 import {
   decodeFoundState,
@@ -244,14 +244,14 @@ export class Reader {
   async list(
     typeName: string,
     after: string | undefined,
-    { limit, bytesMax = Number.MAX_SAFE_INTEGER }: { readonly limit: number; readonly bytesMax?: number },
+    { limit, bytesMax = Number.MAX_SAFE_INTEGER, withDeleted }: Parameters<RegionService['list']>[2],
   ): Promise<EntityPage> {
     const { log } = this.context;
     const { staleness } = this.parts;
     const since = Array.from({ length: log.identity.shards }, (_, shard) =>
       staleness.since(shard, 'applied'),
     );
-    const rows = await log.listEntities(typeName, after, limit, bytesMax);
+    const rows = await log.listEntities(typeName, after, limit, bytesMax, withDeleted);
     const outcomes = await this.outcomesOf(typeName, rows, { since, causal: false });
     const lengths = rows.reduce((sum, { state }) => sum + state.length, 0);
     return { outcomes, isLast: rows.length < limit && lengths * utf8BytesMax < bytesMax };

@@ -363,6 +363,10 @@ export function readsContract(opened: Opened): void {
     const rows = [entityRow(cart('B')), { ...entityRow(cart('a')), value: null }, entityRow(cart('ä'))];
     await (await Writer.of(log)).write({ entities: [entityRow({ type: 'carts', id: 'c' }), ...rows] });
     const states = rows.map(({ entity, shard, state }) => ({ entity, shard, state }));
+    expect((await log.listEntities('cart', 'B', 9, 1e6, true)).map(({ value }) => value === null)).toEqual([
+      true,
+      false,
+    ]);
     expect(await log.listStates('cart', undefined, 2)).toEqual(states.slice(0, 2));
     expect(await log.listStates('cart', 'a', 9)).toEqual(states.slice(2));
     const firstBytes = Buffer.byteLength(states[0]?.state ?? '');
