@@ -173,7 +173,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   log_held_bytes: {
-    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `policies` or `damage`',
+    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `policies`, `damage` or `database`',
     labels: ['cause'],
   },
   requests_in_flight: { help: 'Client requests in progress, over HTTP and gRPC', labels: [] },

@@ -91,7 +91,7 @@ export class Missing extends Error {
       | { readonly kind: 'mutations'; readonly id: string }
       | { readonly kind: 'event'; readonly dot: Dot }
       /** One side of a conflict. */
-      | { readonly kind: 'side'; readonly dot: Dot },
+      | { readonly kind: 'side'; readonly entity: EntityRef; readonly dot: Dot },
   ) {
     super(`the batch needs ${need.kind}`);
   }

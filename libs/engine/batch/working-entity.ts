@@ -427,7 +427,7 @@ export class WorkingEntity {
     const isIt = (event: Event): boolean => sameDot(event.dot, dot);
     const known = this.newEvents.find(isIt) ?? this.cachedEvents.find(isIt);
     const event = known ?? this.context.data.event(dot)?.event;
-    if (!event) throw new Missing({ kind: 'side', dot });
+    if (!event) throw new Missing({ kind: 'side', entity: this.entity, dot });
     return event;
   }
 

@@ -186,9 +186,14 @@ export class BatchLoader {
   /** Loads what a decision was missing, before it is repeated. @throws LogUnavailable */
   async loadMissing(work: ShardWork, data: BatchData, need: Missing['need']): Promise<void> {
     const shard = work.queues.state;
-    if (need.kind === 'side') return void (await this.loadEvents(shard, data, need.dot, 1));
+    if (need.kind === 'side') {
+      if ((await this.loadEvents(shard, data, need.dot, 1)).length > 0) return;
+      return this.markDamaged(data, entityKey(need.entity));
+    }
     if (need.kind === 'event') {
       const events = await this.loadEvents(shard, data, need.dot, this.unappliedAtOnce(work));
+      if (events.length === 0)
+        throw new LogUnavailable(`event ${need.dot.actor}:${need.dot.seq} could not be read`);
       const ids = events.map(({ mutation }) => mutation.id);
       return this.loadMutations(data, ids);
     }
@@ -222,13 +227,7 @@ export class BatchLoader {
         ? data.markUnreadable(key, entityQuarantined(need.entity))
         : data.addBase(key, base);
     }
-    if (need.kind === 'lost') {
-      assert(!data.isUnreadable(key), 'an entity that cannot be read is not rebuilt');
-      return data.markUnreadable(
-        key,
-        reportGap(this.context.telemetry, new EventsMissing(`events of ${key}`)),
-      );
-    }
+    if (need.kind === 'lost') return this.markDamaged(data, key);
     const cached = data.entity(key);
     // The new tail replaces the one before, which other events of the batch need.
     const before = data.tailAbove(key) ?? cached?.tailAbove;
@@ -347,6 +346,12 @@ export class BatchLoader {
     }
   }
 
+  private markDamaged(data: BatchData, key: string): void {
+    assert(!data.isUnreadable(key), 'an entity that cannot be read does not change');
+    data.markUnreadable(key, reportGap(this.context.telemetry, new EventsMissing(`events of ${key}`)));
+  }
+
+  /** @returns none if the log lacks the first one */
   private async loadEvents(
     shard: ShardState,
     data: BatchData,
@@ -360,8 +365,7 @@ export class BatchLoader {
       limit,
       bytesMax: this.context.limits.fetchBytesMax,
     });
-    if (found[0]?.event.dot.seq !== dot.seq)
-      throw new LogUnavailable(`event ${dot.actor}:${dot.seq} could not be read`);
+    if (found[0]?.event.dot.seq !== dot.seq) return [];
     for (const stored of found) data.addEvent(stored);
     return found.map(({ event }) => event);
   }

@@ -1,4 +1,4 @@
-import { emptyVector, includes } from '@atoll/core/clocks/version-vector.js';
+import { covers, includes } from '@atoll/core/clocks/version-vector.js';
 import { sameDot } from '@atoll/core/clocks/dot.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
@@ -6,6 +6,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { findGap } from '@atoll/core/retention/base.js';
 import type { ConflictRow, EventLog } from '../ports/event-log.js';
+import { storedBase } from '../shard/decode-stored-state.js';
 
 /** Events that one read computes a value from. More would delay the other requests of the process. */
 const eventsMax = 5_000;
@@ -14,21 +15,23 @@ const eventsMax = 5_000;
  * The value of the entity in the region that deleted it, at that moment. Computed from the log, so all regions return the same.
  *
  * @returns `undefined` if the conflict is not about a delete, the entity did not exist, it has more than `eventsMax` events, or
- *   some were deleted
+ *   its base is later than the delete
  * @throws LogUnavailable
  */
 export async function removedValue(
-  log: Pick<EventLog, 'entityEvents'>,
+  log: Pick<EventLog, 'bases' | 'entityEvents'>,
   type: EntityType,
   { entity, shard, low, high }: Pick<ConflictRow, 'entity' | 'shard' | 'low' | 'high'>,
 ): Promise<JsonObject | undefined> {
-  const stored = await log.entityEvents(entity, shard, emptyVector, eventsMax + 1);
+  const { state: start, known } = await storedBase(log, entity, type);
+  const stored = await log.entityEvents(entity, shard, start.seen, eventsMax + 1);
   const events = stored.map(({ event }) => event);
   const deletion = events.find(
     ({ kind, dot }) => kind === 'delete' && (sameDot(dot, low) || sameDot(dot, high)),
   );
   if (deletion === undefined || events.length > eventsMax) return undefined;
+  if (start.isOutdated || !covers(deletion.context, known)) return undefined;
   const before = events.filter(({ dot }) => includes(deletion.context, dot));
-  if (findGap(before, { above: emptyVector, limit: Infinity }, deletion.context)) return undefined;
-  return entityValue(type, rebuildFromLog(type, before));
+  if (findGap(before, { above: start.seen, limit: Infinity }, deletion.context)) return undefined;
+  return entityValue(type, rebuildFromLog(type, before, start));
 }

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { encodeCheckpoint } from '@atoll/core/entity/checkpoint.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { encodeBase } from '@atoll/core/retention/base.js';
@@ -8,6 +9,7 @@ import { counter, defineAtoll, entity as entityOf } from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { Limits } from '../ports/limits.js';
 import type { Command } from '../ports/service.js';
 
 const fields = { count: counter() };
@@ -23,8 +25,8 @@ function increment(entity: EntityRef): Command {
 }
 
 /** us has written the note and the page in turn, five times each. */
-async function start(): Promise<MemoryWorld> {
-  const world = await MemoryWorld.started({ regions: ['us', 'eu'], types, shards: 1 });
+async function start(limits: Partial<Limits> = {}): Promise<MemoryWorld> {
+  const world = await MemoryWorld.started({ regions: ['us', 'eu'], types, shards: 1, limits });
   for (let count = 0; count < 10; count += 1) {
     await world.run(world.region('us').submit(increment(count % 2 === 0 ? note : page), wait));
     await world.clock.advance(10);
@@ -92,6 +94,31 @@ describe('an entity with a base', () => {
     await retryInBoth(world);
     await world.converged();
     expect(await valueOf(world)).toEqual({ count: 6 });
+  });
+
+  it('is not rebuilt from an older checkpoint that was saved after the deletion', async () => {
+    const world = await start({ rebuildEventsMax: 2 });
+    const log = new MemoryEventLog(world.databases.get('us')!);
+    const type = types.get('note')!;
+    const events = (await log.entityEvents(note, 0, emptyVector, 2)).map(({ event }) => event);
+    const state = rebuildFromLog(type, events);
+    await deleteHistory(world);
+    const text = canonicalText(encodeCheckpoint(type, { state, known: state.seen }));
+    await log.saveCheckpoint({ entity: note, shard: 0, events: 2, state: text });
+    await retryInBoth(world);
+    await world.converged();
+    expect(await valueOf(world)).toEqual({ count: 6 });
+  });
+
+  it('tells for which entities an undo lacks the past', async () => {
+    const world = await start();
+    const untilMillis = await deleteHistory(world);
+    const changed = (sinceMillis: number) =>
+      world.run(
+        world.region('us').changedEntities({ type: 'note', period: { sinceMillis }, limit: 9, bytesMax: 1e6 }, wait),
+      );
+    expect((await changed(untilMillis)).entities).toMatchObject([{ past: { code: 'history_deleted' } }]);
+    expect((await changed(untilMillis + 1)).entities).toEqual([]);
   });
 
   it('has a past that reaches back to it, and says so', async () => {

@@ -21,6 +21,7 @@ import { checkReadable, checkReadableBase } from '../executor/readable-history.j
 import { firstPageEvents } from '../history/entity-events.js';
 import { sleep } from '../ports/clock.js';
 import type { BaseChange } from '../ports/retention-log.js';
+import { isStorageError } from '../runtime/errors.js';
 import { EventsMissing } from '../runtime/log-gap.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { decodeStored, decodeStoredState } from '../shard/decode-stored-state.js';
@@ -76,7 +77,7 @@ export class EntityBases {
         const [present, base] = [states[index]?.state, bases[index]];
         // All its events were discarded.
         if (present === undefined) continue;
-        const result = await orDamage(() =>
+        const result = await orDamage(entity, () =>
           this.nextBase(state, type, decode(type, entity, { present, base }), target),
         );
         if (result && 'cause' in result) obstacle ??= result;
@@ -190,11 +191,17 @@ function decode(
   };
 }
 
-async function orDamage<T>(work: () => Promise<T>): Promise<T | Obstacle> {
+/** One entity must neither stop the others nor the process. @throws LogUnavailable */
+async function orDamage<T>(entity: EntityRef, work: () => Promise<T>): Promise<T | Obstacle> {
   try {
     return await work();
   } catch (error) {
-    if (!(error instanceof OperatingError)) throw error;
+    if (isStorageError(error)) throw error;
+    if (!(error instanceof OperatingError))
+      return {
+        cause: 'damage',
+        detail: `the events of ${entityKey(entity)} cannot be read: ${String(error)}`,
+      };
     const cause = error.code === 'entity_quarantined' ? 'policies' : 'damage';
     return { cause, detail: error.message.replace(/\.$/, '') };
   }

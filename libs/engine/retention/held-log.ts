@@ -5,7 +5,8 @@ const remedies = {
   region: 'Bring the region back, or give it up with atoll region remove',
   quarantine: 'Resolve the quarantined events',
   policies: 'Deploy one declaration in all regions',
-  damage: 'Repair or replace the database of this region',
+  damage: 'Run atoll verify --deep, and repair what it names',
+  database: 'Look at the log of Postgres',
 };
 
 /** Why old events of a shard are not deleted. */

@@ -8,8 +8,10 @@ import {
   multiValue,
   removeWinsSet,
 } from '@atoll/schema';
+import type { ShardTable } from '@atoll/simulation/memory-database.js';
 import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { LogUnavailable } from '../ports/event-log.js';
 import type { Command, FieldOperation } from '../ports/service.js';
 
 const fields = { count: counter(), name: multiValue() };
@@ -104,16 +106,58 @@ describe('retention', () => {
     expect([storedIn(world, 'us'), world.databases.get('us')!.conflicts.size]).toEqual([1, 0]);
   });
 
-  it.each(['missing', 'changed'])('stops at an event that is %s', async (damage) => {
+  it('leaves the past of the last days readable while the entity is written', async () => {
+    const world = await start();
+    const times: number[] = [];
+    for (let count = 0; count < 24; count += 1) {
+      await write(world, 'us', increment);
+      times.push(world.clock.wallMillis());
+      await world.clock.advance(500);
+    }
+    const countAt = async (index: number) =>
+      (await world.run(world.region('eu').readPast(note, { atMillis: times[index]! }, wait))).value?.[
+        'count'
+      ];
+    await expect(countAt(0)).rejects.toMatchObject({ code: 'history_deleted' });
+    expect(await countAt(19)).toBe(20);
+  });
+
+  const damages: Readonly<Record<string, (table: ShardTable) => unknown>> = {
+    missing: (table) => removeEvents(table, note, ({ seq }) => seq === 2),
+    changed: (table) => Object.assign(table.histories.get('note/a')![1]!, { hash: '0'.repeat(64) }),
+    'no event': (table) => Object.assign(table.histories.get('note/a')![1]!, { bytes: new Uint8Array(1) }),
+  };
+
+  it.each(Object.keys(damages))('stops at an event that is %s', async (damage) => {
     const world = await start();
     for (let count = 0; count < 3; count += 1) await write(world, 'us', increment);
     await world.converged();
-    const table = world.databases.get('eu')!.shard(0);
-    if (damage === 'missing') removeEvents(table, note, ({ seq }) => seq === 2);
-    else Object.assign(table.histories.get('note/a')![1]!, { hash: '0'.repeat(64) });
+    damages[damage]!(world.databases.get('eu')!.shard(0));
     await world.clock.advance(historyMillis);
     expect(world.databases.get('eu')!.bases.size).toBe(0);
-    expect(await problemsOf(world, 'eu')).toMatch(/The log is held.*:2 of note\/a/);
+    expect(await problemsOf(world, 'eu')).toMatch(/The log is held.* of note\/a/);
+  });
+
+  it('reports a deletion that the database fails each time', async () => {
+    const deleteEvents = () => Promise.reject(new LogUnavailable('statement timeout'));
+    const world = await start({
+      observe: (_region, ports) => ({ ...ports, log: Object.assign(ports.log, { deleteEvents }) }),
+    });
+    await write(world, 'us', increment);
+    await world.clock.advance(historyMillis);
+    expect(await problemsOf(world, 'us')).toMatch(/The log is held.*statement timeout/);
+  });
+
+  it('holds only the entity whose log has lost the value that a client overwrites unread', async () => {
+    const world = await start();
+    await write(world, 'us', { field: 'name', op: 'set', value: 'Ann' });
+    await world.converged();
+    removeEvents(world.databases.get('eu')!.shard(0), note, () => true);
+    await world.restart('eu');
+    await world.clock.advance(4_000);
+    const unread = write(world, 'eu', { field: 'name', op: 'set', value: 'Bo' }, { observed: emptyVector });
+    await expect(unread).rejects.toThrow(/The log lacks events of note\/a/);
+    await write(world, 'eu', increment, { entity: { type: 'note', id: 'b' } });
   });
 });
 

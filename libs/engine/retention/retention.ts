@@ -38,8 +38,8 @@ const stepsMax = 200;
 /** Makes the marks of the owned shards, and deletes the events that are older than the `historyDays` of their type (PROTOCOL §16). */
 export class Retention {
   private readonly rounds: Interval;
-  /** As `shard type`, or `shard` for erasures: what had an obstacle in the last round. One round is normal, while the regions confirm a policy. */
-  private hindered: ReadonlySet<string> = new Set();
+  /** The shards that were held in the last round. One round is normal, while the regions confirm a policy. */
+  private hindered: ReadonlySet<number> = new Set();
 
   constructor(
     private readonly context: RegionContext,
@@ -57,39 +57,40 @@ export class Retention {
   }
 
   private async run(): Promise<void> {
-    try {
-      await this.round();
-    } catch (error) {
-      if (!isStorageError(error) && !(error instanceof ReadRefused)) throw error;
-    }
-  }
-
-  private async round(): Promise<void> {
-    const { workQueue, marks } = this.parts;
-    const types = [...this.context.userTypes.values()].filter(({ historyDays }) => historyDays !== undefined);
     const holds: Hold[] = [];
-    const hindered = new Set<string>();
-    for (const shard of workQueue.owned()) {
-      const state = workQueue.stateOf(shard);
+    const hindered = new Set<number>();
+    for (const shard of this.parts.workQueue.owned()) {
+      const state = this.parts.workQueue.stateOf(shard);
       if (this.rounds.isStopping) return;
       if (!state?.actors.isJoined) continue;
-      const late = await marks.advance(state);
-      const obstacle = await this.parts.erasures.completeDue(state);
-      if (obstacle) hindered.add(`${shard}`);
-      if (obstacle && this.hindered.has(`${shard}`)) holds.push({ ...obstacle, events: 1 });
-      if (types.length === 0 && !(late && (await this.parts.erasures.hasOpen(state)))) continue;
-      if (late) holds.push(this.holdOf(state, late));
-      const progress = await this.context.log.retentionProgress(shard);
-      for (const type of types) {
-        const target = await marks.target(shard, type.historyDays ?? Infinity);
-        const hold = target && (await this.pass(state, type, target, progress.get(type.name) ?? emptyVector));
-        if (!hold) continue;
-        hindered.add(`${shard} ${type.name}`);
-        if (this.hindered.has(`${shard} ${type.name}`)) holds.push(hold);
-      }
+      const found = await this.attend(state).catch(toHolds);
+      if (found.length > 0) hindered.add(shard);
+      if (this.hindered.has(shard)) holds.push(...found);
     }
     this.hindered = hindered;
     reportHolds(this.context.telemetry, holds);
+  }
+
+  /** Makes the mark of a shard, and deletes what is due. @throws LogUnavailable, ReadRefused */
+  private async attend(state: ShardState): Promise<readonly Hold[]> {
+    const { log, userTypes } = this.context;
+    const { marks, erasures } = this.parts;
+    const types = [...userTypes.values()].filter(({ historyDays }) => historyDays !== undefined);
+    const holds: Hold[] = [];
+    const late = await marks.advance(state);
+    if (late && (types.length > 0 || (await erasures.hasOpen(state)))) holds.push(this.holdOf(state, late));
+    const obstacle = await erasures.completeDue(state);
+    if (obstacle) holds.push({ ...obstacle, events: 1 });
+    if (types.length === 0) return holds;
+    const progress = await log.retentionProgress(state.shard);
+    for (const [days, ofAge] of Map.groupBy(types, ({ historyDays = Infinity }) => historyDays)) {
+      const target = await marks.target(state.shard, days);
+      for (const type of ofAge) {
+        const hold = target && (await this.pass(state, type, target, progress.get(type.name) ?? emptyVector));
+        if (hold) holds.push(hold);
+      }
+    }
+    return holds;
   }
 
   /** Moves the base of each entity that has an event between `passed` and the target. @throws LogUnavailable */
@@ -137,4 +138,10 @@ export class Retention {
         : `region ${away} is away or joins`;
     return { cause: 'region', detail, events };
   }
+}
+
+/** A statement that fails in every round, for example by its timeout, must not go unnoticed. */
+function toHolds(error: unknown): readonly Hold[] {
+  if (!isStorageError(error) && !(error instanceof ReadRefused)) throw error;
+  return [{ cause: 'database', detail: error.message, events: 1 }];
 }

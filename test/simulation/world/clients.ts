@@ -1,5 +1,5 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { dotKey } from '@atoll/core/clocks/dot.js';
+import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Acks } from '@atoll/core/sessions/acks.js';
@@ -14,6 +14,7 @@ import {
 } from '@atoll/engine/ports/service.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
+import { deletedFrom } from '../checks/deleted-events.js';
 import type { ClientHistory, SentCommand } from '../checks/history-checks.js';
 import { checkPages, rowsOf, versionIn, type ObservedPage } from '../checks/query-checks.js';
 import { accounts, drawOperations, indexesOf, vault } from './entity-types.js';
@@ -183,6 +184,9 @@ export class Client {
       return response?.retryable === false;
     }
     acknowledge(response, acks);
+    // The response to a retry is read from its event. Only here do the records of commands outlast their events.
+    const event = formatDot(response.dot, response.shard);
+    if (response.replayed && world.databases.some((one) => deletedFrom(one).events.has(event))) return true;
     this.received(region, past, { entity, seen: response.seen, session: response.session }, 'wrote');
     return true;
   }

@@ -1,0 +1,142 @@
+import { expect, it } from 'vitest';
+import { dotKey } from '@atoll/core/clocks/dot.js';
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
+import {
+  addWinsMap,
+  boundedCounter,
+  counter,
+  defineAtoll,
+  entity,
+  lastWriterWins,
+  multiValue,
+} from '@atoll/schema';
+import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { Command, FieldOperation } from '../ports/service.js';
+
+// us and eu delete events, and ap keeps its whole log. So ap has the result that the others must have too.
+
+const regions = ['us', 'eu', 'ap'];
+const release = (options = {}) =>
+  defineAtoll({
+    entities: {
+      cart: entity({
+        fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(), name: multiValue() },
+        ...options,
+      }),
+      stock: entity({
+        fields: { units: boundedCounter({ min: 0, escrowLease: { millis: 1_000 } }) },
+        ...options,
+      }),
+    },
+  }).entityTypes;
+const [cart, stock] = [
+  { type: 'cart', id: 'a' },
+  { type: 'stock', id: 'a' },
+];
+const wait = { maxWaitMillis: 10_000 };
+const tea = (by: number) => ({ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by } });
+const units = (op: string, by: number) => ({ field: 'units', op, by });
+/** Longer than 7 marks and the confirmation of a policy. */
+const historyMillis = 8_000;
+
+function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
+  const subject = operation.field === 'units' ? stock : cart;
+  const command = { entity: subject, kind: 'update', operations: [operation], ...more } as const;
+  return world.run(world.region(region).submit(command, wait));
+}
+
+/** The cart has 6 teas of three regions, a coupon and a name. us has an escrow of 50. Only the event of the name is left. */
+async function afterDeletion(): Promise<MemoryWorld> {
+  const short = { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 };
+  const world = await MemoryWorld.started({
+    regions,
+    shards: 1,
+    types: release({ historyDays: 7 }),
+    releases: new Map([['ap', release()]]),
+    timing: new Map(regions.map((region) => [region, short])),
+  });
+  for (const region of regions) await write(world, region, tea(2));
+  await write(world, 'eu', { field: 'coupon', op: 'set', value: 'old' });
+  await write(world, 'eu', { field: 'name', op: 'set', value: 'Ann' });
+  await write(world, 'us', units('increment', 50));
+  await world.clock.advance(historyMillis);
+  expect(regions.map((region) => eventsIn(world, region))).toEqual([1, 1, 6]);
+  // Nothing of the deleted events stays in memory.
+  for (const region of regions) await world.restart(region);
+  await world.clock.advance(4_000);
+  return world;
+}
+
+function eventsIn(world: MemoryWorld, region: string): number {
+  const { histories } = world.databases.get(region)!.shard(0);
+  return ['cart/a', 'stock/a'].flatMap((key) => histories.get(key) ?? []).length;
+}
+
+/** Heals all links. Then all regions must have the same values and open conflicts, also when the new events are deleted too. */
+async function resultOf(world: MemoryWorld) {
+  const inRegion = (region: string) => {
+    const { entities, conflicts } = world.databases.get(region)!;
+    const open = [...conflicts.values()].filter(({ resolutions }) => resolvedBy(resolutions) === null);
+    return {
+      values: ['cart/a', 'stock/a'].map((key) => JSON.parse(entities.get(key)?.value ?? 'null') as unknown),
+      conflicts: open.map(({ field, low, high }) => `${field} ${dotKey(low)} ${dotKey(high)}`).sort(),
+    };
+  };
+  world.links.healAll();
+  await world.converged();
+  const result = inRegion('ap');
+  expect(regions.map(inRegion)).toEqual([result, result, result]);
+  await world.clock.advance(historyMillis);
+  expect(regions.map(inRegion)).toEqual([result, result, result]);
+  expect(eventsIn(world, 'us')).toBeLessThanOrEqual(2);
+  return { cart: result.values[0], stock: result.values[1], conflicts: result.conflicts };
+}
+
+it('counts a command once that is retried in another region', async () => {
+  const world = await afterDeletion();
+  const mutationId = world.newMutationId('us');
+  world.links.isolate('us', ['eu', 'ap']);
+  for (const region of ['us', 'eu']) await write(world, region, tea(1), { mutationId });
+  expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 7 } }, conflicts: [] });
+});
+
+it('applies a removal that arrives later than the history is long', async () => {
+  const world = await afterDeletion();
+  world.links.isolate('eu', ['us', 'ap']);
+  await write(world, 'eu', { field: 'lines', op: 'remove', key: 'tea' });
+  await write(world, 'us', tea(1));
+  await world.clock.advance(2 * historyMillis);
+  await write(world, 'us', tea(3));
+  expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 4 } } });
+});
+
+it('finds the conflicts of concurrent writes, and of a value that its client had not read', async () => {
+  const world = await afterDeletion();
+  world.links.isolate('us', ['eu', 'ap']);
+  for (const value of ['us', 'eu']) await write(world, value, { field: 'coupon', op: 'set', value });
+  await write(world, 'us', { field: 'name', op: 'set', value: 'Bo' }, { observed: emptyVector });
+  expect((await resultOf(world)).conflicts.map((text) => text.split(' ')[0])).toEqual(['coupon', 'name']);
+});
+
+it('shows what a delete has removed', async () => {
+  const world = await afterDeletion();
+  world.links.isolate('us', ['eu', 'ap']);
+  await world.run(world.region('us').submit({ entity: cart, kind: 'delete', operations: [] }, wait));
+  await write(world, 'eu', tea(1));
+  world.links.healAll();
+  await world.converged();
+  const [conflict] = world.databases.get('eu')!.conflicts.values();
+  expect(await world.run(world.region('eu').removedValue(conflict!))).toMatchObject({ lines: { tea: 6 } });
+  expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 1 } } });
+});
+
+it('discards a sale that is concurrent with a revocation of escrow', async () => {
+  const world = await afterDeletion();
+  world.links.isolate('us', ['eu', 'ap']);
+  await expect(write(world, 'us', units('spend', 10))).rejects.toMatchObject({ code: 'escrow_lapsed' });
+  expect(eventsIn(world, 'us')).toBe(2);
+  await write(world, 'eu', units('spend', 45));
+  expect(world.count('escrow_revocations_total')).toBe(1);
+  expect(await resultOf(world)).toMatchObject({ stock: { units: { value: 5 } } });
+});
