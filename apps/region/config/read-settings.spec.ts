@@ -6,7 +6,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js';
+import { counter, defineAtoll, entity } from '@atoll/schema';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
+import { engineConfigOf } from '../engine/engine-config.js';
 import { readSettings } from './read-settings.js';
 
 const key = Buffer.alloc(32, 7).toString('base64');
@@ -369,4 +371,17 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
   it.each(['127.0.0.1:0', 'localhost:7410', '[::1]:7410'])('allow %s without tokens', async (address) => {
     await expect(readSettings({ ...valid, ATOLL_HTTP: address })).resolves.toBeDefined();
   });
+});
+
+it('refuses a history that is not longer than the retention of mutation ids', async () => {
+  const note = entity({ fields: { count: counter() }, historyDays: 7 });
+  const { entityTypes } = defineAtoll({ entities: { note } });
+  const configWith = async (hours: number) =>
+    engineConfigOf(
+      await readSettings({ ...valid, ATOLL_MUTATION_RETENTION_HOURS: `${hours}` }),
+      entityTypes,
+      'us-1',
+    );
+  await configWith(7 * 24 - 1);
+  await expect(configWith(7 * 24)).rejects.toThrow(/historyDays of note is 7, and must be longer/);
 });

@@ -1,11 +1,14 @@
 import { firstMembership, type Memberships } from '@atoll/core/consensus/membership.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { timingDefault } from '@atoll/engine/ports/limits.js';
+import { timingDefault, type Timing } from '@atoll/engine/ports/limits.js';
 import type { RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import { limitsOf } from '../config/process-memory.js';
 import { SettingsError, type Settings } from '../config/settings.js';
 
 const hourMillis = 3_600_000;
+
+/** The declarations of the tests of retention set it. It is no setting: with shorter days, no backup could catch up. */
+const timingOfTests = Symbol.for('atoll.timing-of-tests');
 
 /** The settings in the form that the engine takes. @throws SettingsError */
 export function engineConfigOf(
@@ -29,6 +32,7 @@ export function engineConfigOf(
       ...timingDefault,
       mutationRetentionMillis: settings.mutationRetentionHours * hourMillis,
       verifyMillis: settings.verifyIntervalSeconds * 1_000,
+      ...(globalThis as { [timingOfTests]?: Partial<Timing> })[timingOfTests],
     },
   };
 }
@@ -36,10 +40,6 @@ export function engineConfigOf(
 /** The response to a retried command is read from its event (PROTOCOL §16). @throws SettingsError */
 function checkHistories({ mutationRetentionHours }: Settings, types: EntityTypes): void {
   for (const { name, historyDays = Infinity } of types.values()) {
-    if (historyDays !== Infinity)
-      throw new SettingsError(
-        `${name} has historyDays, which this release does not support yet; leave it out`,
-      );
     if (24 * historyDays > mutationRetentionHours) continue;
     throw new SettingsError(
       `historyDays of ${name} is ${historyDays}, and must be longer than ATOLL_MUTATION_RETENTION_HOURS, which is ${mutationRetentionHours}`,
