@@ -15,6 +15,7 @@ import { capacityBenchmark } from './benchmarks/capacity.js';
 import { catchUpBenchmark } from './benchmarks/catch-up.js';
 import { conflictsBenchmark } from './benchmarks/conflicts.js';
 import { copyBenchmark } from './benchmarks/copy.js';
+import { retentionBenchmark } from './benchmarks/retention.js';
 import { distanceBenchmark } from './benchmarks/distance.js';
 import { growthBenchmark } from './benchmarks/growth.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
@@ -52,6 +53,7 @@ const benchmarks: readonly Benchmark[] = [
   processesBenchmark,
   sizingBenchmark,
   growthBenchmark,
+  retentionBenchmark,
   copyBenchmark,
   overloadBenchmark,
   soakBenchmark,

@@ -18,7 +18,7 @@ interface BenchReport {
 
 /** The groups run at the same time. Those that delay or cut the links of the stack are in one group. */
 const groups = [
-  ['write', 'read', 'requests', 'indexes', 'apply', 'text', 'copy'],
+  ['write', 'read', 'requests', 'indexes', 'apply', 'text', 'retention', 'copy'],
   ['conflicts', 'latency', 'capacity', 'lag', 'growth'],
   ['distance', 'stall', 'catch-up', 'processes', 'sizing', 'overload', 'soak'],
 ];

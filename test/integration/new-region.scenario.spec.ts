@@ -2,14 +2,13 @@ import pg from 'pg';
 import { expect, inject, it, type TestContext } from 'vitest';
 import { newMutationId, RequestRefused } from '@atoll/client';
 import { joinRegion, readTopology } from '@atoll/client/admin';
-import { openPostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
-import { deleteAppliedEvents } from '../contracts/delete-applied-events.js';
 import { Load } from '../histories/load.js';
 import { compiledModule } from '../paths.js';
 import { sized } from '../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { addNoteClients, expectConsistentNotes } from './note-clients.js';
 import { execute, OwnDatabase } from './own-database.js';
+import { deleteEventsOf } from './retention/pass-days.js';
 import { startSideStack, systems } from './side-stack.js';
 import { until } from './until.js';
 
@@ -36,13 +35,14 @@ interface Plan {
   readonly members: readonly string[];
   readonly later: readonly string[];
   readonly processes?: Readonly<Record<string, number>>;
+  readonly declaration?: string;
   readonly beforeWrites?: (harness: FaultHarness) => Promise<void>;
 }
 
 /** Starts a new system, creates entities in all of its regions, and starts their clients. */
 async function startUnderLoad(context: TestContext, plan: Plan): Promise<System> {
   const stack = await startSideStack(context, plan.regions);
-  const harness = await openFaultHarness(stack, { ...plan, declaration });
+  const harness = await openFaultHarness(stack, { declaration, ...plan });
   context.onTestFinished(() => harness.close());
   await plan.beforeWrites?.(harness);
   const clients = harness.clients.filter(({ region }) => !plan.later.includes(region));
@@ -153,27 +153,13 @@ it.concurrent(
   millisMax,
 );
 
-/** Deletes the events of the existing entities in running regions, as retention does after some days. */
+/** Lets so many days pass that the regions delete the events of the existing entities. */
 async function deleteOldEvents({ harness }: System, regions: readonly string[]): Promise<void> {
-  const count = pages.length * pageSize;
+  const databases = regions.map((region) => harness.databaseUrl(region));
   const ofTallies = "select from atoll.entity where type = 'tally'";
-  for (const region of regions)
-    await until(async () => (await execute(harness.databaseUrl(region), ofTallies)).length === count);
-  for (const region of regions) {
-    const { shards } = await readTopology(harness.client(region));
-    const system = harness.environmentOf(region)['ATOLL_SYSTEM'];
-    const log = await openPostgresEventLog({
-      url: harness.databaseUrl(region),
-      region,
-      shards,
-      ...(system && { system }),
-    });
-    // A shard that changes its owner meanwhile deletes nothing, and is done again.
-    let deleted = 0;
-    await until(async () => (deleted += await deleteAppliedEvents(log, 'tally')) === count).finally(() =>
-      log.close(),
-    );
-  }
+  for (const url of databases)
+    await until(async () => (await execute(url, ofTallies)).length === pages.length * pageSize);
+  await deleteEventsOf('tally', databases);
 }
 
 /** Restarts the source of a copy while its snapshot is open. Until then a lock keeps the copy from storing a table. */
@@ -219,6 +205,7 @@ it(
       members,
       later: [added],
       processes,
+      declaration: compiledModule('integration/retention/old-tallies.js'),
       async beforeWrites(harness) {
         // A database without events would be filled by a copy.
         const operations = [{ field: 'text', op: 'set', value: 'old' }];

@@ -22,11 +22,12 @@ const orderFields = {
   placedAt: lastWriterWins(z.number()),
 };
 
-/** `document` is what most benchmarks write to. The orders are for `indexes`. The other types have one merge policy each. */
+/** `document` is what most benchmarks write to. The orders are for `indexes` and `retention`. The other types have one merge policy each. */
 const declaration = defineAtoll({
   entities: {
     document: entity({ fields: { body: lastWriterWins(bodies) } }),
     order: entity({ fields: orderFields }),
+    recentOrder: entity({ fields: orderFields, historyDays: 7 }),
     indexedOrder: entity({
       fields: orderFields,
       indexes: {

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hashToShard, shardsDefault } from '@atoll/core/events/sharding.js';
 import type { CommandPart, FieldOperation, WriteOutcome } from '@atoll/engine/ports/service.js';
+import type { Timing } from '@atoll/engine/ports/limits.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import { serveContender } from '../contender.js';
@@ -20,6 +21,7 @@ export interface RegionProgramSettings {
   readonly processes?: number;
   /** Whether `takeCommits` is used. */
   readonly recordsCommits?: boolean;
+  readonly timing?: Partial<Timing>;
 }
 
 /** Totals since the start of the process. */
@@ -30,6 +32,8 @@ export interface RegionCounts {
   readonly received: number;
   /** Events that Kafka has acknowledged, once per cluster. */
   readonly published: number;
+  /** Events that retention has deleted. */
+  readonly deleted: number;
   readonly kafkaRequests: number;
   readonly kafkaRecords: number;
   readonly kafkaBytes: number;
@@ -89,6 +93,7 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
     committed: 0,
     received: 0,
     published: 0,
+    deleted: 0,
     kafkaRequests: 0,
     kafkaRecords: 0,
     kafkaBytes: 0,
@@ -125,12 +130,13 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
       if (name === 'events_committed_total') counts.committed += by;
       if (name === 'events_received_total') counts.received += by;
       if (name === 'events_published_total') counts.published += by;
+      if (name === 'events_deleted_total') counts.deleted += by;
       telemetry.count(name, labels, by);
     };
     return { ...ports, telemetry: { ...telemetry, count } };
   };
 
-  const { process: engine, close } = await openRegion(region, instrument);
+  const { process: engine, close } = await openRegion(region, instrument, settings.timing);
   const owned = await waitForShards(engine, shardsDefault / processes);
   const isOwned = (rank: number): boolean =>
     processes === 1 || owned.has(hashToShard({ type: 'document', id: documentId(rank) }, shardsDefault));

@@ -1,0 +1,149 @@
+import { expect, inject, it, type TestContext } from 'vitest';
+import { connectAtoll } from '@atoll/client';
+import { readTopology } from '@atoll/client/admin';
+import { findStack } from '@atoll/devstack/control.js';
+import { rehearse, startAtoll } from '@atoll/testing';
+import databaseLost from '../../../drills/database-lost.js';
+import { fill } from '../../../drills/load/fill.js';
+import { shopUnderLoad } from '../../../drills/load/shop.js';
+import replaceRegion from '../../../drills/replace-region.js';
+import volumeRestored from '../../../drills/volume-restored.js';
+import { build } from '../../build.js';
+import { compiledModule } from '../../paths.js';
+import { sized } from '../../scenario-size.js';
+import { openFaultHarness } from '../faults/fault-harness.js';
+import type {} from '../global-setup.js';
+import { execute } from '../own-database.js';
+import { until } from '../until.js';
+import { deleteEventsOf, endDay, passDay, untilNone } from './pass-days.js';
+import type shop from './shop.js';
+import { grownTables, measureTables } from './table-sizes.js';
+import { historyDays } from './with-history.js';
+
+const millisMax = 3_600_000;
+const declaration = compiledModule('integration/retention/shop.js');
+const ids = Array.from({ length: 300 }, (_, index) => `${index}`);
+const tea = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } } as const;
+
+async function start({ onTestFinished }: TestContext, regions: readonly string[]) {
+  const harness = await openFaultHarness(inject('devStack'), { regions, declaration });
+  const clients = new Map(
+    regions.map((nearest) => [
+      nearest,
+      connectAtoll<typeof shop>({ regions: { [nearest]: harness.url(nearest) }, nearest }),
+    ]),
+  );
+  onTestFinished(async () => {
+    for (const client of clients.values()) client.close();
+    await harness.close();
+  });
+  const databases = regions.map((region) => harness.databaseUrl(region));
+  const clientOf = (region: string) => clients.get(region)!;
+  async function addTea(region: string): Promise<void> {
+    const session = clientOf(region).session();
+    const outcomes = await session.batch(ids.map((id) => ({ type: 'cart', id, change: tea })));
+    expect(outcomes.filter(({ ok }) => !ok)).toEqual([]);
+  }
+  const untilEqual = (): Promise<void> =>
+    until(async () => {
+      const sql = 'select sum(applied) from atoll.cursor';
+      const sums = await Promise.all(databases.map((url) => execute(url, sql)));
+      return new Set(sums.map((rows) => JSON.stringify(rows))).size === 1;
+    });
+  return { harness, databases, clientOf, addTea, untilEqual };
+}
+
+it(
+  'a feed from an old position is refused, and the client library continues with a list and loses no change',
+  async (context) => {
+    const { harness, databases, clientOf, addTea } = await start(context, ['us']);
+    const { cart } = clientOf('us').session();
+    await cart.change('abandoned', tea);
+    const after = await clientOf('us').barrier();
+    await cart.delete('abandoned');
+    await addTea('us');
+    await deleteEventsOf('cart', databases);
+
+    const feed = harness.client('us').changes({ type: 'cart', after });
+    await expect(feed).rejects.toMatchObject({ code: 'position_expired' });
+    const teas = new Map<string, unknown>();
+    for await (const { id, value } of cart.follow(undefined, { after })) {
+      // The list has passed this id already.
+      if (teas.size === 0) await cart.change('+new', tea);
+      teas.set(id, value && value.lines['tea']);
+      if (id === '+new') break;
+    }
+    const expected = Object.fromEntries([...ids, '+new'].map((id) => [id, 1]));
+    expect(Object.fromEntries(teas)).toEqual({ ...expected, abandoned: null });
+  },
+  millisMax,
+);
+
+// The following tests take minutes. `new-region.scenario.spec.ts` copies a database also in the short size.
+
+it.for(sized<readonly number[]>({ short: [], full: [10 * historyDays] }))(
+  'the tables stop growing under %i days of constant load, and a region that was away gets everything',
+  { timeout: millisMax },
+  async (days, context) => {
+    const regions = ['us', 'eu', 'ap'];
+    const { harness, databases, clientOf, addTea, untilEqual } = await start(context, regions);
+    const sizes = [];
+    for (let day = 0; day < days; day += 1) {
+      for (const region of regions) {
+        await addTea(region);
+        await untilEqual();
+      }
+      await passDay(databases);
+      for (const url of databases)
+        await execute(url, 'update atoll.mutation set created_millis = created_millis - 24 * 3600000');
+      await untilNone(databases, 'select from atoll.mutation');
+      const eventsMax = historyDays * regions.length * ids.length;
+      await untilNone(databases, `select from atoll.event where entity_type = 'cart' offset ${eventsMax}`);
+      sizes.push(await measureTables(harness.databaseUrl('eu')));
+    }
+    expect(grownTables(sizes)).toEqual([]);
+
+    await harness.shutDown('ap');
+    const daysAway = historyDays + 1;
+    const isHeld = async (): Promise<boolean> => {
+      await endDay(databases.slice(0, 2));
+      return JSON.stringify(await readTopology(harness.client('us'))).includes('region ap is away');
+    };
+    for (let day = 0; day < daysAway; day += 1) {
+      await addTea('us');
+      await until(isHeld, { pollMillis: 250 });
+    }
+    await harness.start('ap');
+    await untilEqual();
+    await deleteEventsOf('cart', databases);
+    const reads = await clientOf('ap').session().cart.readMany(ids);
+    const teas = regions.length * days + daysAway;
+    expect(reads.map(({ value }) => value?.lines['tea'])).toEqual(ids.map(() => teas));
+  },
+);
+
+// The drill of a lost database kills the source of the copy.
+it.for(sized({ short: [], full: [volumeRestored, replaceRegion, databaseLost] }))(
+  'the drill $name passes after events were deleted',
+  { timeout: millisMax },
+  async ({ name, plan }) => {
+    await build();
+    const progress: string[] = [];
+    await using atoll = await startAtoll<typeof shop>({
+      ...shopUnderLoad,
+      config: declaration,
+      onProgress: (line) => progress.push(line),
+    });
+    const portBase = Number(new URL(atoll.adminRegions.us).port) - 10;
+    const databases = findStack(portBase).regions.map(({ postgresUrl }) => postgresUrl);
+    await fill(atoll, 'eu', 500);
+    await deleteEventsOf('cart', databases);
+    const prepare = async (): Promise<void> => {
+      await plan.prepare?.(atoll);
+      // A snapshot must stay younger than the history.
+      if (name !== volumeRestored.name) await deleteEventsOf('cart', databases);
+    };
+    const { failures } = await rehearse({ name, plan: { ...plan, prepare } }, atoll);
+    expect(failures, progress.slice(-20).join('\n')).toEqual([]);
+  },
+);
