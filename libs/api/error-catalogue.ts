@@ -249,7 +249,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'OUT_OF_RANGE',
     title: 'The position has expired',
     meaning: 'This region has deleted changes after the position, so a feed from there would lack them.',
-    whatToDo: 'Create a barrier, list the entities with `deleted=true`, and follow the changes after the barrier.',
+    whatToDo:
+      'Create a barrier, list the entities with `deleted=true`, and follow the changes after the barrier.',
   },
   page_of_other_region: {
     httpStatus: 421,

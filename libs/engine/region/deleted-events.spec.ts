@@ -115,7 +115,12 @@ describe('an entity with a base', () => {
     const untilMillis = await deleteHistory(world);
     const changed = (sinceMillis: number) =>
       world.run(
-        world.region('us').changedEntities({ type: 'note', period: { sinceMillis }, limit: 9, bytesMax: 1e6 }, wait),
+        world
+          .region('us')
+          .changedEntities(
+            { type: 'note', period: { sinceMillis, untilMillis: Infinity }, limit: 9, bytesMax: 1e6 },
+            wait,
+          ),
       );
     expect((await changed(untilMillis)).entities).toMatchObject([{ past: { code: 'history_deleted' } }]);
     expect((await changed(untilMillis + 1)).entities).toEqual([]);
