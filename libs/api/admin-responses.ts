@@ -554,6 +554,7 @@ export type ErasureResponse = z.output<typeof erasure>;
 export const erasures = z
   .strictObject({
     region: z.string(),
+    members: z.array(z.string()).meta({ description: 'All regions. Each of them has to apply an erasure' }),
     erasures: z.array(
       z.strictObject({
         dot: z.string(),

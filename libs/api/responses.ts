@@ -41,9 +41,9 @@ export const entity = z
     stalenessMs: z.number().int().nullable().meta({
       description: 'Upper bound on the age of changes that the value lacks, in milliseconds; null if unknown',
     }),
-    erasedAt: z.string().optional().meta({
+    erasureVersion: z.string().optional().meta({
       description:
-        'Only if the entity was erased, and not for strong reads: a version that does not cover this one is erased',
+        'Only if the entity was erased, and not for strong reads. A value whose version does not cover this one is erased',
     }),
     epoch,
     region,
@@ -208,7 +208,7 @@ export const history = z
           caller: callerName,
           note,
           state: z
-            .enum(['applied', 'pending', 'quarantined', 'duplicate', 'discarded'])
+            .enum(['applied', 'pending', 'quarantined', 'duplicate', 'discarded', 'erased'])
             .meta({ description: 'State in this region; `discarded`: a new leader excluded it for good' }),
           reason: z.string().nullable(),
         })
@@ -365,6 +365,7 @@ const writeState = z.enum([
   'superseded',
   'duplicate',
   'discarded',
+  'erased',
   'converged',
 ]);
 

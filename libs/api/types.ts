@@ -149,8 +149,8 @@ export interface ListedEntity extends EntityRef {
   readonly quarantined: boolean;
   /** Only if a list asks for it: the stored values of removed fields, and of fields with removed properties. */
   readonly removed?: JsonObject | undefined;
-  /** Only if the entity was erased, and not for strong reads: a version that does not cover this one is erased. */
-  readonly erasedAt?: string | undefined;
+  /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this one is erased. */
+  readonly erasureVersion?: string | undefined;
   /** The text fields that the read named, also if `value` is `null`. */
   readonly texts?: Readonly<Record<string, TextDifference>> | undefined;
   /** Upper bound on the age of changes that `value` lacks, in milliseconds; `null` if unknown. */
@@ -221,7 +221,7 @@ export interface HistoryEntry {
   /** Why the change was made, if the client said so. */
   readonly note: string | null;
   /** State in the region that sent the response; `discarded`: a new leader excluded it for good. */
-  readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded';
+  readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded' | 'erased';
   readonly reason: string | null;
 }
 
@@ -352,7 +352,15 @@ export interface ConflictQuery {
 }
 
 export type WriteState =
-  'stored' | 'pending' | 'quarantined' | 'applied' | 'superseded' | 'duplicate' | 'discarded' | 'converged';
+  | 'stored'
+  | 'pending'
+  | 'quarantined'
+  | 'applied'
+  | 'superseded'
+  | 'duplicate'
+  | 'discarded'
+  | 'erased'
+  | 'converged';
 
 export interface WriteStatus extends EntityRef {
   readonly mutationId: string;

@@ -260,9 +260,11 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     entity: EntityRef,
     shard: number,
     { limit, before = Infinity, bytesMax = Infinity }: ArrivalPage,
+    above = emptyVector,
   ): Promise<readonly ArrivedEvent[]> {
     this.requireCheckedServer();
     const page = this.historyOf(entity, shard)
+      .filter((record) => !includes(above, record))
       .map((record) => ({ ...read(record), arrival: record.arrival }))
       .filter(({ arrival }) => arrival < before)
       .reverse()

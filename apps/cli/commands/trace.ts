@@ -15,15 +15,19 @@ interface TraceFlags extends EndpointFlags {
 interface EventPlace {
   readonly region: string;
   readonly dot: string;
-  readonly state:
-    'not here' | 'stored' | 'pending' | 'quarantined' | 'applied' | 'duplicate' | 'discarded' | 'unreachable';
+  readonly state: HistoryEntry['state'] | 'not here' | 'stored' | 'unreachable';
   readonly detail: string;
   /** Time at which the region of origin created it; `null` if the entity is unknown. */
   readonly stamped: string | null;
 }
 
 /** States that are final. */
-const finalStates: ReadonlySet<EventPlace['state']> = new Set(['applied', 'duplicate', 'discarded']);
+const finalStates: ReadonlySet<EventPlace['state']> = new Set([
+  'applied',
+  'duplicate',
+  'discarded',
+  'erased',
+]);
 
 export function addTraceCommand(program: Command, invocation: Invocation): void {
   addEndpointOptions(

@@ -36,5 +36,8 @@ it(
     expect((await erase('--status')).out).toMatch(
       /ticket 17\n +us: applied at \S+ the events are still stored\n +eu: applied/,
     );
+    target.pop();
+    const withoutEu = { code: exitCodes.notConverged, out: expect.stringContaining('eu: not asked') };
+    expect(await erase('--status')).toEqual(withoutEu);
   },
 );

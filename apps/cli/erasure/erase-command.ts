@@ -26,6 +26,7 @@ interface EraseFlags extends EndpointFlags {
 interface RegionErasures {
   readonly region: string;
   readonly erasures: readonly Erasure[];
+  readonly members?: readonly string[];
   /** Why the region did not respond. */
   readonly error?: string;
 }
@@ -54,7 +55,11 @@ export function addEraseCommand(program: Command, invocation: Invocation): void 
         const result = await eraseEntity(await connectRegion(flags), { type, id, reason, dryRun: !apply });
         output.answer(result, () => {
           output.say(`${result.region}: ${type}/${id} ${result.exists ? 'has a value' : 'has no value'}`);
-          output.say(result.applied ? `erased as ${result.dot}. ${remainsNote}` : dryRunNote);
+          output.say(
+            result.applied
+              ? `erased as ${result.dot}. Run it with --status until all regions have applied it. ${remainsNote}`
+              : dryRunNote,
+          );
         });
         return exitCodes.ok;
       }),
@@ -67,7 +72,14 @@ async function showStatus(
   clients: readonly RegionClient[],
   entity: EntityRef,
 ): Promise<number> {
-  const regions = await Promise.all(clients.map((client) => askRegion(client, entity)));
+  const asked = await Promise.all(clients.map((client) => askRegion(client, entity)));
+  const others = new Set(asked.flatMap(({ members = [] }) => members));
+  for (const { region } of asked) others.delete(region);
+  const notAsked = 'not asked, because it has no endpoint';
+  const regions: readonly RegionErasures[] = [
+    ...asked,
+    ...[...others].map((region) => ({ region, erasures: [], error: notAsked })),
+  ];
   const all = [
     ...new Map(regions.flatMap(({ erasures }) => erasures.map((one) => [one.dot, one] as const))).values(),
   ];
@@ -99,7 +111,7 @@ function describeProgress(erasure: Erasure | undefined): string {
 async function askRegion(client: RegionClient, entity: EntityRef): Promise<RegionErasures> {
   const { region } = client;
   try {
-    return { region, erasures: await readErasures(client, entity) };
+    return await readErasures(client, entity);
   } catch (error) {
     if (!(error instanceof AtollError) || !error.retryable) throw error;
     return { region, erasures: [], error: error.message };

@@ -108,8 +108,8 @@ function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions)
  */
 async function isWrittenOnlyBy(note: string, entity: ListedEntity, region: RegionClient): Promise<boolean> {
   const { entries, next } = await region.history(entity, { limit: recentEventsMax });
-  const last = entries.find(({ caller }) => caller !== null);
+  const last = entries.find(({ caller, state }) => caller !== null && state !== 'erased');
   if (last === undefined) return next === null;
   // If a delete is the newest event, a concurrent write has survived it.
-  return last.note === note || (last.kind === 'delete' && last !== entries[0]);
+  return last.note === note || (last.kind !== 'update' && last !== entries[0]);
 }

@@ -314,13 +314,7 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
                   </time>
                 </td>
                 <td>
-                  <LongText
-                    text={
-                      entry.kind === 'delete'
-                        ? 'deleted'
-                        : entry.changes.map(({ field, change }) => describeChange(field, change)).join(', ')
-                    }
-                  />
+                  <LongText text={describeEntry(entry)} />
                 </td>
                 <td>{callerName(entry.caller)}</td>
                 <td>
@@ -379,4 +373,10 @@ function GraphCell({ row, count }: { readonly row: GraphRow | undefined; readonl
       <circle class={`region-${row.place}`} cx={x(row.place)} cy="50%" r="4.5" />
     </svg>
   );
+}
+
+function describeEntry({ kind, state, changes }: HistoryRow['entry']): string {
+  if (state === 'erased') return 'a change that was erased';
+  if (kind !== 'update') return kind === 'erase' ? 'erased' : 'deleted';
+  return changes.map(({ field, change }) => describeChange(field, change)).join(', ');
 }

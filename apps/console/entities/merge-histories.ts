@@ -36,7 +36,7 @@ export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): r
   const applied = new Map(
     Array.from(histories, ([region, { entries }]) => [
       region,
-      new Set(entries.filter(({ state }) => state === 'applied').map(({ dot }) => dot)),
+      new Set(entries.filter(({ state }) => state === 'applied' || state === 'erased').map(({ dot }) => dot)),
     ]),
   );
   return shown.toSorted(newestFirst).map((entry) => ({

@@ -301,7 +301,7 @@ function listedEntity(context: ApiContext, outcome: ReadOutcome): ListedEntity {
     version: encodeVersion(seen),
     seen: vectorObject(seen),
     conflicts: [...openConflicts],
-    ...(outcome.erasures && { erasedAt: encodeVersion(outcome.erasures) }),
+    ...(outcome.erasures && { erasureVersion: encodeVersion(outcome.erasures) }),
     quarantined,
     stalenessMs,
     ...epochField(outcome),

@@ -192,7 +192,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
           signed: isSigned,
         }),
       );
-      return { body: { region, erasures } };
+      return { body: { region, members: [...context.allRegions], erasures } };
     },
 
     async slo(): Promise<Result<SloResponse>> {

@@ -1,6 +1,6 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { compareDots } from '@atoll/core/clocks/dot.js';
-import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import {
@@ -97,6 +97,9 @@ const readEntityHistory: Statement = {
         sum(octet_length(bytes)) over (order by arrival desc rows unbounded preceding) - octet_length(bytes) as bytes_before
       from (
         select event.arrival, event.bytes, event.hash from atoll.event where ${isOfEntity} and event.arrival < $5::int8
+          and not exists (
+            select from unnest($7::text[], $8::int8[]) as above (name, seq) join atoll.actor using (name)
+            where actor.id = event.actor and event.seq <= above.seq)
         order by event.arrival desc limit $4::int8
       ) as page
     ) as event
@@ -110,12 +113,15 @@ export async function entityHistory(
   entity: EntityRef,
   shard: number,
   { limit, before = Number.MAX_SAFE_INTEGER, bytesMax = Number.MAX_SAFE_INTEGER }: ArrivalPage,
+  above = emptyVector,
 ): Promise<readonly ArrivedEvent[]> {
   const rows = await connections.runBinary(readEntityHistory, [
     ...parametersOfEntity(entity, shard),
     (to) => to.int64(limit),
     (to) => to.int64(before),
     (to) => to.int64(bytesMax),
+    (to) => writeTextArray(to, [...above.keys()]),
+    (to) => writeInt8Array(to, [...above.values()]),
   ]);
   return rows.map((row) => ({ ...readEvent(row), arrival: Number(row[2]) }));
 }

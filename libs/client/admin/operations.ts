@@ -200,10 +200,9 @@ export function eraseEntity(
 }
 
 /** The erasures of an entity that the region has applied. */
-export async function readErasures(
+export function readErasures(
   region: AdminClient,
   { type, id }: { readonly type: string; readonly id: string },
-): Promise<readonly Erasure[]> {
-  return (await region.get<ErasuresResponse>(`/v1/admin/erasures?${new URLSearchParams({ type, id })}`))
-    .erasures;
+): Promise<ErasuresResponse> {
+  return region.get<ErasuresResponse>(`/v1/admin/erasures?${new URLSearchParams({ type, id })}`);
 }

@@ -12,7 +12,7 @@
 import type { EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
 import { preview, targetOf, valueAt } from './preview.js';
 import { covers } from './values.js';
-import type { EntityVersion, FieldDescriptions, SyncChange } from './wire.js';
+import type { FieldDescriptions, ListRow, SyncChange } from './wire.js';
 
 export interface Edit extends Pick<SyncChange, 'kind' | 'operations'> {
   readonly id: string;
@@ -38,7 +38,7 @@ export interface Change extends Edit {
 export interface StoredRefusal extends Edit {
   /** For the person. */
   readonly reason: string;
-  /** `permission_denied` for a rule of the service; otherwise a code of docs/reference/errors.md. */
+  /** `permission_denied` for a rule of the service, `erased` after an erasure; otherwise a code of docs/reference/errors.md. */
   readonly code: string;
   /** True if an earlier attempt may have stored the change. The value shows whether it did. */
   readonly isUndecided: boolean;
@@ -98,7 +98,7 @@ export interface Addition {
   readonly change: Change;
   readonly fields?: FieldDescriptions | undefined;
   /** The entity as a live list showed it. */
-  readonly row?: EntityVersion | undefined;
+  readonly row?: Omit<ListRow, 'id'> | undefined;
   /** For an edit of a live text: its document, and `resets` of the record when that was made. */
   readonly origin?:
     { readonly resets: number | undefined; readonly text: { toString(): string } } | undefined;
@@ -123,6 +123,13 @@ export function emptyRecord({ type, id }: EntityRef): EntityRecord {
     resets: {},
     usedMillis: 0,
   };
+}
+
+/** Without values, changes and refusals. @param texts has the names of the fields whose `Y.Doc` is replaced */
+export function cleared(record: EntityRecord, texts: object = record.texts): EntityRecord {
+  const resets = { ...record.resets };
+  for (const field in texts) resets[field] = (resets[field] ?? 0) + 1;
+  return { ...emptyRecord(record), fields: record.fields, resets };
 }
 
 export function isPending({ dot, isInValue }: Change): boolean {
@@ -175,11 +182,12 @@ export function withRow(record: EntityRecord, { fields, row }: Omit<Addition, 'c
   const described = record.fields || !fields ? record : { ...record, fields };
   // `feed`
   if (row === undefined || record.changes.some(isPending)) return described;
-  const { value, seen, conflicts } = row;
+  const { value, seen, conflicts, erased = {} } = row;
   if (!covers(seen, record.after) || covers(record.seen, seen)) return described;
   // The response to a request that is on its way may be older.
   return {
-    ...described,
+    // `erased`
+    ...(covers(record.after, erased) ? described : cleared(described)),
     value,
     seen,
     conflicts,

@@ -7,8 +7,9 @@ import type { HttpFailure } from './environment.js';
 import { targetOf } from './preview.js';
 import {
   add,
+  cleared,
   createChange,
-  emptyRecord,
+  isDisposable,
   isPending,
   replacedValues,
   shownValue,
@@ -127,7 +128,13 @@ export function finish(
   // `round`
   if (record.round !== round.name) return record;
   if ('status' in response) return afterStatus(record, round, response.status, end);
-  if ('erased' in response) return cleared(record);
+  // `erased`
+  if ('erased' in response)
+    return {
+      ...cleared(record, record.fields),
+      after: response.erased,
+      refusals: isDisposable(record) ? [] : [response.refusal],
+    };
   if ('denied' in response) return afterDenial(withAttempts(record, round, []), response.denied, end);
 
   let next = withFields(withAttempts(record, round, response.outcomes), response);
@@ -290,12 +297,6 @@ function afterDenial(record: EntityRecord, denied: string, end: RoundEnd): Entit
     if (!change.dot && next.changes.includes(change))
       next = refuse(next, change, { reason: denied, code: 'permission_denied' }, end);
   return { ...cleared(next), refusals: next.refusals, denied };
-}
-
-function cleared(record: EntityRecord): EntityRecord {
-  const resets = { ...record.resets };
-  for (const field of Object.keys(record.texts)) resets[field] = (resets[field] ?? 0) + 1;
-  return { ...emptyRecord(record), fields: record.fields, resets };
 }
 
 function replace(record: EntityRecord, change: Change, ...others: readonly Change[]): EntityRecord {

@@ -114,9 +114,19 @@ export interface Denial {
   readonly denied: string;
 }
 
-/** The entity was erased after the version `after`. The page drops its value and its changes, and reads the entity again. */
+/** The page has a value or a stored change that was erased. It drops all that it has of the entity. */
 export interface Erasure {
-  readonly erased: true;
+  /** The version of the erasures. */
+  readonly erased: Seen;
+  /** Takes the place of all pending changes and refusals, if there are any. */
+  readonly refusal: {
+    readonly id: string;
+    readonly kind: 'update';
+    readonly operations: readonly [];
+    readonly reason: string;
+    readonly code: 'erased';
+    readonly isUndecided: true;
+  };
 }
 
 export type SyncResponse = SyncResult | Denial | Erasure;
@@ -150,6 +160,8 @@ export interface Notice extends EntityRef {
 export interface ListRow extends EntityVersion {
   readonly id: string;
   readonly value: JsonObject;
+  /** The version of the erasures, if the entity had any. */
+  readonly erased?: Seen;
 }
 
 /** Sent for each query at the start, and then whenever it differs. */

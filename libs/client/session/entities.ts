@@ -56,6 +56,8 @@ export interface Changed<E> {
   readonly version: string;
   /** Fields that the change wrote. */
   readonly changedFields: readonly string[];
+  /** The change is an erasure: delete your copies of the entity. */
+  readonly erased?: true;
   /** A session with this as its `token` follows the changes after this one. */
   readonly position: string;
 }
@@ -222,6 +224,7 @@ export class Entities<E> implements EntityApi<E> {
         value: notice.value as EntityValue<E> | null,
         version: notice.version,
         changedFields: notice.changedFields,
+        ...(notice.erased && { erased: true }),
         position: notice.position,
       }),
     });

@@ -33,6 +33,8 @@ export interface Read<E> extends Source {
   readonly version: string;
   /** Ids of open conflicts that a person must resolve. */
   readonly conflicts: readonly string[];
+  /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this one is erased. */
+  readonly erasureVersion?: string;
 }
 
 /** A read at level `strong`. It can be one of the `inputs` of a change. */
@@ -99,10 +101,11 @@ export type ConflictFilter<E> = {
 );
 
 export function readOf<E>(
-  { type, id, value, version, conflicts }: api.ListedEntity,
+  { type, id, value, version, conflicts, erasureVersion }: api.ListedEntity,
   source: Source,
 ): Read<E> {
-  return { type, id, value: value as EntityValue<E> | null, version, conflicts, ...source };
+  const read = { type, id, value: value as EntityValue<E> | null, version, conflicts, ...source };
+  return erasureVersion === undefined ? read : { ...read, erasureVersion };
 }
 
 /**

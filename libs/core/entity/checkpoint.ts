@@ -104,9 +104,10 @@ interface Advance extends CheckpointTarget {
 export function* advanceCheckpoint(
   type: EntityType,
   from: Checkpoint,
-  { upTo, current, pending }: CheckpointTarget,
+  { upTo, current, ...target }: CheckpointTarget,
   pageSize: number,
 ): Reading<Checkpoint> {
+  const pending = target.pending.map((event) => blankIfErased(event, current));
   const known = lastOf(pending, current.seen);
   const discarding = discardingEventsIn(type, current);
   // Such an event can be discarded itself, until all other events have seen it.
@@ -182,14 +183,14 @@ function* readPage({ upTo, known, current }: Advance, request: PageRequest): Rea
   const unread = lastOfFullStreams(stored, request.limit);
   const end = lastOf(unread, emptyVector);
   return {
-    events: stored.filter(({ dot }) => includes(known, dot)).map((event) => withoutErased(event, current)),
+    events: stored.filter(({ dot }) => includes(known, dot)).map((event) => blankIfErased(event, current)),
     unread,
     readUpTo: new Map([...upTo].map(([actor, seq]) => [actor, Math.min(seq, end.get(actor) ?? seq)])),
   };
 }
 
 /** The erasure may be in a later page. An erased event has no changes, and is no copy of another one. */
-function withoutErased(event: Event, { erased }: EntityState): Event {
+function blankIfErased(event: Event, { erased }: EntityState): Event {
   if (!isErased(event, erased?.by)) return event;
   return { ...event, changes: [], mutation: { id: dotKey(event.dot), digest: '' } };
 }

@@ -9,7 +9,7 @@ import {
 } from '../clocks/version-vector.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Event } from '../events/event.js';
-import type { EntityState } from './entity-state.js';
+import { emptyEntity, type EntityState } from './entity-state.js';
 
 /** What the erasures of an entity have erased (PROTOCOL §17). */
 export interface Erased {
@@ -31,8 +31,16 @@ export function isErased({ context }: Pick<Event, 'context'>, erasures: VersionV
   return erasures !== undefined && !covers(context, erasures);
 }
 
+/** The events that had seen all erasures. */
+export function withoutErased(
+  events: readonly Event[],
+  erasures: VersionVector | undefined,
+): readonly Event[] {
+  return erasures?.size ? events.filter((event) => !isErased(event, erasures)) : events;
+}
+
 /**
- * Applies the erasures among the events, and the events that are erased. These count in the version, and in nothing else.
+ * Applies the erasures among the events, and the events that are erased. It ignores the others.
  *
  * @param events each once
  * @param through as for `rebuildFromLog`: a later erasure takes effect, but is not counted
@@ -42,23 +50,33 @@ export function applyErased(
   events: readonly Event[],
   through?: VersionVector,
 ): EntityState {
-  const added = events.filter(({ dot }) => !includes(start.seen, dot));
-  const by = erasuresAfter(start.erased?.by, added);
+  const by = erasuresAfter(start.erased?.by, events);
   if (by.size === 0) return start;
-  const counted = added.filter((event) => isErased(event, by) && (!through || includes(through, event.dot)));
-  const dots = counted.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
-  const version = { seen: union(start.seen, dots), events: start.events + counted.length };
-  // No event of the state has seen an added erasure.
-  if (start.erased && added.every(({ erasure }) => erasure === undefined))
-    return { ...start, ...version, erased: { by, events: union(start.erased.events, dots) } };
-  return {
-    ...version,
-    liveUpdates: emptyVector,
-    deletes: [...by].map(([actor, seq]) => ({ actor, seq })).sort(compareDots),
-    fields: new Map(),
-    copies: new Map(),
-    erased: { by, events: version.seen },
-  };
+  const isCounted = (event: Event): boolean =>
+    isErased(event, by) && !includes(start.seen, event.dot) && (!through || includes(through, event.dot));
+  return countErased(start, by, events.filter(isCounted));
+}
+
+/**
+ * Adds erased events to the version. An erasure that is new to the state empties it, because none of its events has seen that.
+ *
+ * @param by the last erasure of each actor
+ */
+export function countErased(
+  start: EntityState,
+  by: VersionVector,
+  erased: readonly Pick<Event, 'dot'>[],
+): EntityState {
+  const dots = erased.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
+  const version = { seen: union(start.seen, dots), events: start.events + erased.length };
+  if (start.erased && covers(start.erased.by, by))
+    return {
+      ...start,
+      ...version,
+      erased: { by: start.erased.by, events: union(start.erased.events, dots) },
+    };
+  const deletes = [...by].map(([actor, seq]) => ({ actor, seq })).sort(compareDots);
+  return { ...emptyEntity, ...version, deletes, erased: { by, events: version.seen } };
 }
 
 /** What the region of an erasure signs. The signature can be checked without the stream, whose events may be deleted. */

@@ -52,7 +52,7 @@ export interface ReadinessInput {
   /** The entity's `seen`. */
   readonly seen: VersionVector;
   /** The last applied erasure of each actor. Default: none. */
-  readonly erasures?: VersionVector;
+  readonly erasures?: VersionVector | undefined;
   /** Whether an earlier event of the entity is quarantined. */
   readonly isEntityQuarantined: boolean;
   /** The region's current actor. */
@@ -91,24 +91,22 @@ function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined 
   const { type, event, copies } = input;
   if (event.isUnreadable === true) return 'unreadable';
   const isOwn = event.dot.actor === input.ownActor;
-  const isErasure = event.erasure !== undefined;
-  // An erased event has no effect, so only its place in the log matters. That is the way out of a quarantine (PROTOCOL §17).
-  if (!isErasure && type !== undefined && isErased(event, input.erasures))
-    return omitsOwnEvents(input) || hasImpossibleDependencies(input) || includes(event.context, event.dot)
-      ? 'invalid_change'
-      : undefined;
-  if (input.isEntityQuarantined && !isOwn && !isErasure) return 'quarantined';
+  // Only the place of an erased event in the log matters. That is the way out of a quarantine (PROTOCOL §17).
+  const hasEffect = !isErased(event, input.erasures);
+  if (input.isEntityQuarantined && !isOwn && hasEffect && event.erasure === undefined) return 'quarantined';
   if (type === undefined) return 'unknown_type';
   assert(
     type.name === event.entity.type,
     "readiness is checked with the declaration of the event's own type",
   );
   if (input.hasPolicyMismatch === true) return 'policy_mismatch';
+  const isMisplaced =
+    omitsOwnEvents(input) || hasImpossibleDependencies(input) || includes(event.context, event.dot);
+  if (!hasEffect) return isMisplaced ? 'invalid_change' : undefined;
   if (input.phase === 'invalid') return 'invalid_change';
   if (!isOwn && isBeyondDrift(event.time, input.nowMillis)) return 'beyond_drift';
   if (copies.some((copy) => includes(event.context, copy))) return 'duplicate_in_context';
-  if (omitsOwnEvents(input) || hasImpossibleDependencies(input)) return 'invalid_change';
-  return findInvalidChange(type, event);
+  return isMisplaced ? 'invalid_change' : findInvalidChange(type, event);
 }
 
 /**
@@ -134,7 +132,6 @@ function hasImpossibleDependencies({ event, shards }: ReadinessInput): boolean {
  * it was written, once: a schema may depend on the clock, or may have changed since.
  */
 function findInvalidChange(type: EntityType, event: Event): QuarantinedReason | undefined {
-  if (includes(event.context, event.dot)) return 'invalid_change';
   if (event.observed !== undefined && !covers(event.context, event.observed)) return 'invalid_change';
   if (event.kind === 'delete' && event.changes.length > 0) return 'invalid_change';
   for (const { field: name, policyVersion, change } of event.changes) {

@@ -18,7 +18,7 @@ import {
 import { withoutContributions } from './apply-event.js';
 import { emptyEntity, type EntityState } from './entity-state.js';
 import { addsSomething, type DeleteRule, type EntityType, fieldOf } from './entity-type.js';
-import { applyErased, isErased } from './erasure.js';
+import { applyErased, withoutErased } from './erasure.js';
 import { needsRebuild, type AnyPolicy, type StampedChange } from '../crdt/policy.js';
 import { withoutRemoved } from '../crdt/rebuild.js';
 
@@ -54,8 +54,8 @@ export function rebuildFromLog(
   const once = [...new Map(events.map((event) => [dotKey(event.dot), event])).values()];
   const state = applyErased(start, once, through);
   const { erased } = state;
-  const left = once.filter((event) => !isErased(event, erased?.by));
-  return { ...applyCommands(type, left, state, through), ...(erased && { erased }) };
+  assert(erased !== undefined, 'an erasure is in the start, or among the events');
+  return { ...applyCommands(type, withoutErased(once, erased.by), state, through), erased };
 }
 
 function applyCommands(

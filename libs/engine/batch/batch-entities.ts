@@ -92,7 +92,9 @@ class BatchConflicts {
   add(changes: ConflictChanges): void {
     for (const id of changes.withdrawn) {
       this.resolved.delete(id);
-      if (!this.found.delete(id)) this.withdrawn.add(id);
+      // Also one that this batch has found: those of an outdated entity are stored already.
+      this.found.delete(id);
+      this.withdrawn.add(id);
     }
     for (const row of changes.found) {
       this.withdrawn.delete(row.id);

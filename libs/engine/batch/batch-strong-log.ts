@@ -82,13 +82,13 @@ export class BatchStrongLog {
 
   /** @returns why this region cannot decide a strong command now; `undefined` if it can */
   checkCommand(
-    { key, entity, operations }: PreparedCommand,
+    { key, kind, entity, operations }: PreparedCommand,
     mutations: readonly MutationRow[],
   ): OperatingError | undefined {
     const proposed = isMembership(entity) && parseProposal(operations[0]);
     if (isMembership(entity) && (!proposed || !isNextMembership(proposed, this.consensus.promised)))
       return new OperatingError('not_leader', 'no leader of the latest membership has been elected yet');
-    const error = this.checkLeader(key);
+    const error = this.checkLeader(key, kind);
     if (error) return error;
     if (mutations.some((known) => this.discardedMutations.includes(known)))
       return new OperatingError(
@@ -99,7 +99,7 @@ export class BatchStrongLog {
   }
 
   /** @returns why this region cannot create a strong event of the entity with this key now; `undefined` if it can */
-  checkLeader(key: string): OperatingError | undefined {
+  checkLeader(key: string, kind?: PreparedCommand['kind']): OperatingError | undefined {
     const { committed, context } = this;
     const isSame = sameEpoch(this.consensus.promised, committed.consensus.promised);
     if (committed.isDraining || !isSame || !committed.isServing(context.ownActor))
@@ -114,7 +114,10 @@ export class BatchStrongLog {
       );
     if (committed.undecidedBytes + this.addedBytes > context.undecidedBytesMax / 2)
       return new OperatingError('overloaded', 'too many changes of the shard are not decided yet');
-    const [row] = context.unapplied.rowsOf(key);
+    // An erasure ends a quarantine (PROTOCOL §17).
+    const row = context.unapplied
+      .rowsOf(key)
+      .find(({ state }) => kind !== 'erase' || state !== 'quarantined');
     if (row?.state === 'quarantined') return entityQuarantined(row.entity);
     if (row)
       return new OperatingError('not_caught_up', 'an earlier change of this entity is not decided yet');

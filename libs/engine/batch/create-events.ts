@@ -344,11 +344,11 @@ function checkUnapplied(
   if (unapplied.isEmpty) return undefined;
   for (const row of unapplied.rowsOf(command.key)) {
     const isOwn = row.dot.actor === context.ownActor;
-    // A quarantined event may have changed the escrow of this region.
+    // A quarantined event may have changed the escrow of this region. An erasure needs none.
     const mayChangeEscrow =
-      row.state === 'quarantined' && escrowFields(context.types.get(command.entity.type)).length > 0;
-    // An erasure also erases the events that it has not seen.
-    if (!isOwn && command.kind === 'erase') continue;
+      row.state === 'quarantined' &&
+      command.kind !== 'erase' &&
+      escrowFields(context.types.get(command.entity.type)).length > 0;
     if (!isOwn && !mayChangeEscrow && !includes(command.sessionVector, row.dot)) continue;
     if (row.state === 'quarantined') return { kind: 'refused', error: entityQuarantined(row.entity) };
     return refuse('not_caught_up', 'this region has not applied an event yet that the session has seen');

@@ -5,6 +5,7 @@ import {
   covers,
   includes,
   emptyVector,
+  union,
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
@@ -30,7 +31,7 @@ import {
 } from '@atoll/core/entity/checkpoint.js';
 import { encodeEntity, type EntityState, emptyEntity, storedValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { erasuresAfter, isErased } from '@atoll/core/entity/erasure.js';
+import { applyErased, isErased, withoutErased } from '@atoll/core/entity/erasure.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { EntityRow } from '../ports/entity-row.js';
 import type { ConflictRow } from '../ports/event-log.js';
@@ -59,8 +60,6 @@ export class WorkingEntity {
   state: EntityState;
   /** All applied events, also those that are not in `state` yet. */
   seen: VersionVector;
-  /** The last applied erasure of each actor, also those that are not in `state` yet. */
-  erasures: VersionVector;
   /**
    * Applied events that are not in `state` yet: the first one that needs a rebuild, and all after it. One rebuild serves them
    * all, also those of many retried commands.
@@ -97,7 +96,6 @@ export class WorkingEntity {
     const stored = cached?.state ?? emptyEntity;
     this.eventsBefore = stored.events;
     this.seen = stored.seen;
-    this.erasures = stored.erased?.by ?? emptyVector;
     // An entity that cannot be rebuilt does not change in this batch.
     this.isOutdated = stored.isOutdated === true && !context.data.isUnreadable(key);
     this.state = stored;
@@ -112,8 +110,12 @@ export class WorkingEntity {
       // Everything above the base is applied again.
       const { base, events } = this.wholeLog();
       this.outdatedStart = base;
-      this.state = base.state;
-      this.waiting = events.toSorted((a, b) => causalSize(a.context) - causalSize(b.context));
+      this.state = this.outdatedStart.state;
+      const erasures = stored.erased?.by;
+      this.addErased(events.filter((event) => isErased(event, erasures)));
+      this.waiting = withoutErased(events, erasures).toSorted(
+        (a, b) => causalSize(a.context) - causalSize(b.context),
+      );
       this.cachedEvents = [];
       this.tailAbove = emptyVector;
     }
@@ -121,6 +123,11 @@ export class WorkingEntity {
       summary: stored.conflicts,
       conflicts: cached?.conflicts ?? context.data.conflicts(this.key, context.stable),
     });
+  }
+
+  /** The last applied erasure of each actor. Erasures and erased events never wait for a rebuild. */
+  get erasures(): VersionVector | undefined {
+    return this.state.erased?.by;
   }
 
   /** Whether `rebuild` has to be called before the state is used. */
@@ -135,36 +142,41 @@ export class WorkingEntity {
    * @throws Missing
    */
   apply(type: EntityType, event: Event, duplicates: readonly Dot[]): ConflictChanges {
-    const withdrawn = event.erasure === undefined ? nothingChanged : this.erase(type, event);
+    if (event.erasure !== undefined) return this.erase(type, event);
+    if (isErased(event, this.erasures)) {
+      this.addErased([event]);
+      return nothingChanged;
+    }
     const mustWait = this.needsRebuild || this.prepared?.added.has(dotKey(event.dot)) === true;
     const applied = mustWait ? undefined : applyEvent(type, this.state, event, duplicates);
     if (applied?.kind !== 'applied') {
       this.waiting.push(event);
       this.seen = withDot(this.seen, event.dot);
-      return withdrawn;
+      return nothingChanged;
     }
     const { dependencies } = this.state;
-    const changes = isErased(event, this.erasures) ? withdrawn : this.updateDirectly(type, event);
-    this.state = applied.state;
+    const changes = this.updateDirectly(type, event, applied.state);
     this.updateDependencies(dependencies, [event]);
     this.seen = this.state.seen;
     this.newEvents.push(event);
     return this.recorded(changes);
   }
 
-  /** Withdraws all conflicts: no applied event has seen the erasure. @throws Missing */
+  /** No applied event has seen the erasure. So all conflicts are withdrawn, and no rebuild is needed any more. @throws Missing */
   private erase(type: EntityType, erasure: Event): ConflictChanges {
     const withdrawn = this.conflictsAbove(emptyVector).map(({ id }) => id);
-    this.erasures = erasuresAfter(this.erasures, [erasure]);
-    this.conflicts.replace(type, emptyEntity.copies, []);
-    this.index = undefined;
-    this.previousIndex = undefined;
+    this.addErased([...this.waiting, erasure]);
+    this.conflicts.replace(type, this.state.copies, []);
+    this.endRebuild();
     return this.recorded({ ...nothingChanged, withdrawn });
   }
 
-  /** Erased events have no conflicts. */
-  private withoutErased(events: readonly Event[]): readonly Event[] {
-    return this.erasures.size === 0 ? events : events.filter((event) => !isErased(event, this.erasures));
+  private addErased(events: readonly Event[]): void {
+    const { dependencies } = this.state;
+    this.state = applyErased(this.state, events);
+    this.updateDependencies(dependencies, events);
+    this.seen = union(this.seen, this.state.seen);
+    for (const event of events) this.newEvents.push(event);
   }
 
   /** Applies the events that need the log, and those after them (PROTOCOL §4). @throws Missing */
@@ -174,19 +186,22 @@ export class WorkingEntity {
     const { start, events } = this.eventsToRebuild(type, waiting);
     const state = rebuildFromLog(type, events, start);
     const before = { ...this.state, conflicts: this.conflicts.known(this.context.stable).summary };
-    const compared = this.withoutErased(waiting);
     const changes =
-      compared.length > 0 && (this.isOutdated || mayChangeConflicts(type, before, compared))
+      this.isOutdated || mayChangeConflicts(type, before, waiting)
         ? this.findConflictsAgain(type, waiting, state.copies)
         : nothingChanged;
     this.state = state;
     this.updateDependencies(dependencies, waiting);
     this.newEvents.push(...waiting);
+    this.endRebuild();
+    return this.recorded(changes);
+  }
+
+  private endRebuild(): void {
     this.waiting = [];
     this.outdatedStart = undefined;
     this.index = undefined;
     this.previousIndex = undefined;
-    return this.recorded(changes);
   }
 
   private recorded(changes: ConflictChanges): ConflictChanges {
@@ -207,9 +222,10 @@ export class WorkingEntity {
     if (dependencies !== this.state.dependencies) this.state = { ...this.state, dependencies };
   }
 
-  private updateDirectly(type: EntityType, event: Event): ConflictChanges {
+  private updateDirectly(type: EntityType, event: Event, state: EntityState): ConflictChanges {
     const resolved = this.resolveConflicts(type, event);
     const found = this.findConflicts(type, event);
+    this.state = state;
     return found.length + resolved.length === 0 ? nothingChanged : { found, withdrawn: [], resolved };
   }
 
@@ -224,14 +240,14 @@ export class WorkingEntity {
     const isCompared = mayConflict(type, event, this.state);
     if (!this.index && !isCompared && !event.unread) return [];
     const self = { above: this.tailAbove, cachedEvents: this.cachedEvents, newEvents: this.newEvents };
-    const compared = (events: readonly Event[]): readonly Event[] => this.withoutErased(events);
+    const { erasures } = this;
     const tail = {
       above: self.above,
       /** A getter, because most events are not concurrent with any other and do not need it. */
       get events(): readonly Event[] {
-        return compared(
-          self.newEvents.length === 0 ? self.cachedEvents : [...self.cachedEvents, ...self.newEvents],
-        );
+        const all =
+          self.newEvents.length === 0 ? self.cachedEvents : [...self.cachedEvents, ...self.newEvents];
+        return withoutErased(all, erasures);
       },
     };
     const index = this.indexFor(type, isCompared, tail);
@@ -252,7 +268,7 @@ export class WorkingEntity {
     if (!isCompared) return undefined;
     this.comparisonCount += 1;
     this.index = this.previousIndex?.take();
-    if (this.index) for (const event of this.withoutErased(this.newEvents)) this.index.add(event);
+    if (this.index) for (const event of withoutErased(this.newEvents, this.erasures)) this.index.add(event);
     else if (this.comparisonCount > 1) this.index = indexOfTail(type, tail, this.state.copies);
     return this.index;
   }
@@ -267,14 +283,8 @@ export class WorkingEntity {
     const { isOutdated, state, context } = this;
     const seen = context.data.entity(this.key)?.state.seen ?? emptyVector;
     const base = this.outdatedStart && { ...this.outdatedStart, applied: seen };
-    const isKept = covers(state.erased?.by ?? emptyVector, this.erasures);
-    const before = {
-      isOutdated,
-      base,
-      copies: isKept ? state.copies : emptyEntity.copies,
-      stable: context.stable,
-    };
-    const input = { ...this.subject(type), ...before, added: this.withoutErased(added) };
+    const before = { isOutdated, base, copies: state.copies, stable: context.stable };
+    const input = { ...this.subject(type), ...before, added };
     const changes =
       this.preparedChanges(type, added, copies) ?? this.answer(findConflictsAgain(input), first);
     this.conflicts.replace(type, copies, changes.conflicts);
@@ -314,7 +324,8 @@ export class WorkingEntity {
 
   /** @throws Missing */
   private historyFor(request: HistoryRequest, first: Event | undefined): unknown {
-    if (request.kind === 'events') return this.withoutErased(this.eventsAbove(request.above, first));
+    if (request.kind === 'events')
+      return withoutErased(this.eventsAbove(request.above, first), this.erasures);
     if (request.kind === 'event') return this.sideOf(request.dot);
     return this.conflictsAbove(request.above);
   }
@@ -345,7 +356,7 @@ export class WorkingEntity {
     type: EntityType,
     added: readonly Event[],
   ): { readonly start: EntityState; readonly events: readonly Event[] } {
-    if (this.outdatedStart) return { start: this.outdatedStart.state, events: added };
+    if (this.outdatedStart) return { start: this.state, events: added };
     // Events that have seen everything make the current state a checkpoint.
     if (
       canRebuildFrom(type, { state: this.state, known: this.state.seen }, added) &&

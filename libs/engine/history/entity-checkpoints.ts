@@ -16,8 +16,8 @@ import {
   type Checkpoint,
   type CheckpointTarget,
 } from '@atoll/core/entity/checkpoint.js';
-import { erasuresAfter, isErased } from '@atoll/core/entity/erasure.js';
-import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
+import { erasuresAfter, isErased, withoutErased } from '@atoll/core/entity/erasure.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import {
@@ -171,7 +171,12 @@ export class EntityCheckpoints implements Checkpoints {
       const pending = await this.pendingEvents(shard, entity, current);
       const advanced = await this.advance(shard, entity, { upTo: current.seen, current, pending });
       if (advanced) putBounded(this.prepared, entityKey(entity), advanced, preparedMax);
-      const conflicts = await this.findConflicts(shard, entity, { current, pending });
+      const conflicts =
+        conflictsBeforeErasure(shard, { current, pending }) ??
+        (await this.findConflicts(shard, entity, {
+          current,
+          pending: withoutErased(pending, current.erased?.by),
+        }));
       this.preparedConflicts.delete(entityKey(entity));
       if (conflicts) putBounded(this.preparedConflicts, entityKey(entity), conflicts, preparedMax);
       this.parts.workQueue.replay(shard, entity);
@@ -256,21 +261,16 @@ export class EntityCheckpoints implements Checkpoints {
   ): Promise<PreparedConflicts | undefined> {
     const { types, hashing, clock, log } = this.context;
     const type = types.get(entity.type);
-    const erasures = erasuresAfter(current.erased?.by, pending);
-    const withoutErased = (events: readonly Event[]): readonly Event[] =>
-      events.filter((event) => !isErased(event, erasures));
-    if (!type || withoutErased(pending).length === 0) return undefined;
-    // The batch that applies an erasure withdraws all earlier conflicts.
-    const hasErasure = pending.some(({ erasure }) => erasure !== undefined);
+    if (!type || pending.length === 0) return undefined;
     // The batch may apply them in another order, so each counts as the last. Otherwise it could postpone them again, for ever.
     const seen = pending.reduce((vector, { dot }) => withDot(vector, dot), current.seen);
     const deletes = [
       ...current.deletes,
       ...pending.flatMap(({ kind, dot }) => (kind === 'delete' ? dot : [])),
     ];
-    if (!mayChangeConflicts(type, { ...current, seen, deletes }, withoutErased(pending))) return undefined;
+    if (!mayChangeConflicts(type, { ...current, seen, deletes }, pending)) return undefined;
     const shorten = (events: readonly Event[]): readonly Event[] =>
-      withoutErased(events).map((event) =>
+      withoutErased(events, current.erased?.by).map((event) =>
         withoutLongValues(type, event, { digest: (text) => hashing.sha256OfText(text) }),
       );
     const steps = findConflictsAgain({
@@ -280,7 +280,7 @@ export class EntityCheckpoints implements Checkpoints {
       hashing,
       nowMillis: clock.wallMillis(),
       added: shorten(pending),
-      copies: hasErasure ? emptyEntity.copies : current.copies,
+      copies: current.copies,
       stable: this.parts.stable(shard),
     });
     const pages = (above: VersionVector): AsyncIterable<readonly Event[]> => this.pages(shard, entity, above);
@@ -296,8 +296,7 @@ export class EntityCheckpoints implements Checkpoints {
           compareWith.push(isShortEvent(event) ? await this.readEvent(shard, event.dot) : event);
         return { shard, through: current.seen, added, found, withdrawn, resolved, compareWith };
       }
-      if (hasErasure && value?.kind === 'conflicts') answer = [];
-      else answer = value && (await this.answer(value, { shard, entity, history }));
+      answer = value && (await this.answer(value, { shard, entity, history }));
       if (count % stepsMax === 0) await sleep(clock, 0);
     }
     return undefined;
@@ -386,6 +385,17 @@ export class EntityCheckpoints implements Checkpoints {
     const state = canonicalText(encodeCheckpoint(type, checkpoint));
     return this.context.log.saveCheckpoint({ entity, shard, events: checkpoint.state.events, state });
   }
+}
+
+/** If an erasure is pending, the events that it erases have no conflicts. Later ones are prepared again if they need it. */
+function conflictsBeforeErasure(
+  shard: number,
+  { current, pending }: Pick<CheckpointTarget, 'current' | 'pending'>,
+): PreparedConflicts | undefined {
+  const erasures = erasuresAfter(undefined, pending);
+  if (erasures.size === 0) return undefined;
+  const added = new Set(pending.flatMap((event) => (isErased(event, erasures) ? dotKey(event.dot) : [])));
+  return { shard, through: current.seen, added, found: [], withdrawn: [], resolved: [], compareWith: [] };
 }
 
 /** The latest events of an entity, without their long values. Reads one page after another, and each event once. */

@@ -53,6 +53,11 @@ export function replayEntity(
   const compute = async (base: Base): Promise<EntityState> => {
     // A base or a checkpoint lacks what the events that it considered have removed.
     if (!covers(upTo, base.known)) throw historyDeleted(entity, base);
+    if (present.erased && !covers(upTo, present.erased.events))
+      throw new OperatingError(
+        'history_deleted',
+        `The history of ${entityKey(entity)} begins with an erasure.`,
+      );
     const first = await read(base.state.seen, firstPageEvents);
     if (first.length < firstPageEvents) return rebuildFromLog(type, first, base.state);
     const pageSize = eventsAtOnce(
@@ -93,13 +98,7 @@ async function inSteps(
   const copies = new Map(
     [...present.copies].map(([key, dots]) => [key, dots.filter((dot) => includes(upTo, dot))]),
   );
-  const { erased } = present;
-  const current = {
-    ...emptyEntity,
-    seen: upTo,
-    copies,
-    ...(erased && covers(upTo, erased.by) && { erased }),
-  };
+  const current = { ...emptyEntity, seen: upTo, copies, ...(present.erased && { erased: present.erased }) };
   const steps = advanceCheckpoint(type, from, { upTo, current, pending: [] }, pageSize);
   let last = emptyVector;
   let step = steps.next();

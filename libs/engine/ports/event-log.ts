@@ -402,8 +402,13 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
   checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined>;
   /** Replaces the entity's checkpoint, unless that has more events, or a start of the server is not checked yet. */
   saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
-  /** For people: all stored events of an entity, also discarded ones, the latest arrival first. */
-  entityHistory(entity: EntityRef, shard: number, page: ArrivalPage): Promise<readonly ArrivedEvent[]>;
+  /** For people: the stored events of an entity that `above` does not include, also discarded ones, the latest arrival first. */
+  entityHistory(
+    entity: EntityRef,
+    shard: number,
+    page: ArrivalPage,
+    above?: VersionVector,
+  ): Promise<readonly ArrivedEvent[]>;
   /** Committed events of one actor in one shard, in order. Deleted ones leave gaps. */
   range(range: EventRange): Promise<readonly StoredEvent[]>;
   /** The same as encoded bytes, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */

@@ -243,13 +243,21 @@ export interface HistoryEntry {
   readonly hash: string;
   readonly bytes: number;
   /** How this region treated the event. */
-  readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded';
+  readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded' | 'erased';
   /** Why it is quarantined. */
   readonly reason?: string;
 }
 
 export type WriteState =
-  'stored' | 'pending' | 'quarantined' | 'applied' | 'superseded' | 'duplicate' | 'discarded' | 'converged';
+  | 'stored'
+  | 'pending'
+  | 'quarantined'
+  | 'applied'
+  | 'superseded'
+  | 'duplicate'
+  | 'discarded'
+  | 'erased'
+  | 'converged';
 
 export interface WriteStatus {
   readonly mutationId: string;

@@ -1,52 +1,63 @@
 import { describe, expect, it } from 'vitest';
-import { lastWriterWins, removeWinsSet } from '@atoll/core/crdt/policies.js';
-import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import { findAllConflicts } from '@atoll/core/conflicts/conflicts.js';
+import { boundedCounter, custom, lastWriterWins, removeWinsSet } from '@atoll/core/crdt/policies.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
+import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import { randomBelow } from '@atoll/test/properties/entity-histories.js';
+import { decodeEvent } from '@atoll/core/events/event-codec.js';
+import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { randomBelow } from '@atoll/test/properties/entity-histories.js';
+import { replayEntity } from '../history/replay-entity.js';
 import type { Command, FieldOperation } from '../ports/service.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { decodeStoredState } from '../shard/decode-stored-state.js';
 
 const regions = ['us', 'eu', 'ap'];
-const entity = { type: 'person', id: '1' };
+const entity = { type: 'person', id: 'acme:1' };
 const options = { maxWaitMillis: 10_000 };
 
-async function start(consistency: EntityType['consistency'], more: Partial<MemoryWorldOptions> = {}) {
-  const fields = new Map<string, Field>([
-    ['name', { policy: lastWriterWins() }],
-    ['tags', { policy: removeWinsSet() }],
-  ]);
+function release(consistency: EntityType['consistency'], more: Readonly<Record<string, Field>> = {}) {
+  const fields = { name: { policy: lastWriterWins() }, tags: { policy: removeWinsSet() }, ...more };
   const person: EntityType = {
     name: 'person',
     schemaVersion: 1,
     onDelete: 'update-wins',
     consistency,
-    fields,
+    partitionBy: { idBefore: ':' },
+    fields: new Map<string, Field>(Object.entries(fields)),
   };
-  const world = await MemoryWorld.started({
-    regions,
-    shards: 1,
-    types: new Map([['person', person]]),
-    ...more,
-  });
+  return new Map([['person', person]]);
+}
+
+async function start(consistency: EntityType['consistency'], more: Partial<MemoryWorldOptions> = {}) {
+  const types = release(consistency);
+  const world = await MemoryWorld.started({ regions, shards: 1, types, ...more });
   const send = (region: string, command: Omit<Command, 'entity'>) =>
     world.run(world.region(region).submit({ entity, caller: 'app', ...command }, options));
   const change = (region: string, operation: FieldOperation) =>
-    send(region, { kind: 'update', operations: [operation] });
+    send(region, { kind: 'update', operations: [operation], note: 'for Maria' });
+  const isApplied = (): boolean =>
+    [...world.databases.values()].every(({ shards }) => shards[0]?.unapplied.size === 0);
   return {
     world,
-    person,
+    person: types.get('person')!,
     send,
     change,
     name: (region: string, value: string) => change(region, { field: 'name', op: 'set', value }),
     erase: (region: string) => send(region, { kind: 'erase', operations: [], note: 'ticket 17' }),
-    valueIn: async (region: string) => (await world.run(world.region(region).read(entity, options))).value,
+    valueIn: async (region: string, id = entity.id) =>
+      (await world.run(world.region(region).read({ ...entity, id }, options))).value,
+    async allApplied() {
+      const applied = world.converged().then(() => world.clock.until(isApplied, 'all events are applied'));
+      await expect(applied).resolves.toBeUndefined();
+    },
   };
 }
 
 describe('an erasure', () => {
-  it('wins over a concurrent change, and leaves no value in states, conflicts, the history and the past', async () => {
+  it('wins over a concurrent change and says so, and leaves no value in states, conflicts, the history and the past', async () => {
     const { world, name, change, erase, valueIn } = await start('eventual');
     world.links.isolate('us', ['eu', 'ap']);
     await name('us', 'Maria 1');
@@ -58,8 +69,7 @@ describe('an erasure', () => {
     world.links.isolate('us', ['eu', 'ap']);
     await erase('us');
     await name('us', 'Ada');
-    await name('eu', 'Maria 4');
-    await name('ap', 'Maria 5');
+    const { mutationId } = await name('eu', 'Maria 4');
     world.links.healAll();
     await world.converged();
     for (const region of regions) {
@@ -69,8 +79,12 @@ describe('an erasure', () => {
         'Maria',
       );
       expect(await world.run(process.conflicts({ entity, limit: 10 }))).toEqual([]);
-      const history = await world.run(process.history(entity, { limit: 2 }));
-      expect(history.map(({ event }) => event.kind)).toEqual(['update', 'delete']);
+      const history = await world.run(process.history(entity, { limit: 9 }));
+      const entries = history.map(({ event, state }) => `${event.dot.actor} ${event.kind} ${state}`);
+      expect(entries.sort()).toEqual(['eu~1 update erased', 'us~1 delete applied', 'us~1 update applied']);
+      expect(JSON.stringify(history.filter(({ state }) => state === 'erased'))).not.toContain('Maria');
+      const status = await world.run(process.writeStatus(mutationId));
+      expect([status?.state, status?.note]).toEqual(['erased', undefined]);
       const past = await world.run(process.readPast(entity, { before: { dot, shard: 0 } }, options));
       expect(past.value).toBeUndefined();
       const query = {
@@ -89,7 +103,9 @@ describe('an erasure', () => {
     async (rebuildEventsMax) => {
       let conflictCount = 0;
       for (let seed = 1; seed <= 12; seed += 1) {
-        const { world, person, send, valueIn } = await start('eventual', { limits: { rebuildEventsMax } });
+        const { world, person, send, valueIn, allApplied } = await start('eventual', {
+          limits: { rebuildEventsMax, tailEventsMax: rebuildEventsMax },
+        });
         const random = randomBelow(seed);
         for (let round = 0; round < 5; round += 1) {
           world.links.isolate('us', ['eu', 'ap']);
@@ -104,15 +120,14 @@ describe('an erasure', () => {
           world.links.healAll();
           await world.clock.advance([15, 300, 3_000][random(3)]!);
         }
-        await world.converged();
-        await world.clock.until(
-          () => [...world.databases.values()].every(({ shards }) => shards[0]?.unapplied.size === 0),
-          'all events are applied',
-        );
-        const events = (await world.run(world.region('us').history(entity, { limit: 99 }))).map(
-          ({ event }) => event,
-        );
-        const later = events.filter(({ erasure }) => erasure === undefined);
+        await allApplied();
+        const events = world.databases
+          .get('us')!
+          .shard(0)
+          .histories.get('person/acme:1')!
+          .map(({ bytes }) => decodeEvent(Buffer.from(bytes).toString())!);
+        const erasures = events.filter(({ erasure }) => erasure !== undefined);
+        const later = events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
         const expected = findAllConflicts(person, later).map(({ field, low, high }) => ({
           field,
           low,
@@ -148,23 +163,151 @@ describe('an erasure', () => {
     await expect(send('us', { kind: 'update', operations, observed })).rejects.toThrow('erased');
   });
 
-  it('ends the quarantine of an event from a clock that was a year ahead', async () => {
-    const { world, name, erase, valueIn } = await start('eventual', {
-      skewMillis: new Map([['ap', 365 * 86_400_000]]),
-    });
-    const quarantined = (region: string) => world.run(world.region(region).quarantine(9));
-    await name('ap', 'Maria');
-    await world.clock.advance(5_000);
-    expect(await quarantined('us')).toHaveLength(1);
-    expect(await quarantined('eu')).toHaveLength(1);
+  it('has no replay that ends before it, so a verification does not read erased events', async () => {
+    const { world, person, name, erase } = await start('eventual');
+    const { seen } = await name('us', 'Maria');
     await erase('us');
-    await name('us', 'Ada');
+    const database = world.databases.get('us')!;
+    const present = decodeStoredState(person, entity, database.entities.get('person/acme:1')!.state);
+    const context = { log: new MemoryEventLog(database), clock: world.clock } as unknown as RegionContext;
+    const logged = { type: person, entity, shard: 0, present, deadlineMillis: Infinity };
+    await expect(replayEntity(context, logged, seen)).rejects.toMatchObject({ code: 'history_deleted' });
+  });
+
+  it('is applied behind a change whose conflicts need more history than a batch reads', async () => {
+    const limits = { rebuildEventsMax: 4, tailEventsMax: 4 };
+    const { world, name, erase, valueIn, allApplied } = await start('eventual', { limits });
+    await name('us', 'Maria');
     await world.converged();
+    world.links.isolate('ap', ['us', 'eu']);
+    for (let count = 0; count < 20; count += 1) await name('us', `Maria ${count}`);
+    await name('ap', 'Maria');
+    await erase('ap');
+    world.links.healAll();
+    await allApplied();
+    for (const region of regions) expect(await valueIn(region)).toBeUndefined();
+  });
+
+  it('withdraws the conflicts of an entity that the same batch computes again', async () => {
+    const { world, name, erase } = await start('eventual');
+    world.links.isolate('us', ['eu', 'ap']);
+    await name('us', 'Maria 1');
+    await name('eu', 'Maria 2');
+    world.links.healAll();
+    await world.converged();
+    const { entities, conflicts } = world.databases.get('us')!;
+    const row = entities.get('person/acme:1')!;
+    // As a release with another revision of the field has stored it.
+    entities.set('person/acme:1', { ...row, state: row.state.replace('"name":', '"name.1":') });
+    await world.restart('us');
+    expect(conflicts.size).toBe(1);
+    await erase('us');
+    expect(conflicts.size).toBe(0);
+  });
+
+  it('resets a bounded counter, which can be used again when no sale can be concurrent', async () => {
+    const types = release('eventual', { units: { policy: boundedCounter({ min: 0 }) } });
+    const { world, change, erase, valueIn } = await start('eventual', { types });
+    await change('eu', { field: 'units', op: 'increment', by: 10 });
+    await world.clock.advance(1_000);
+    world.links.isolate('us', ['eu', 'ap']);
+    await erase('us');
+    await change('eu', { field: 'units', op: 'spend', by: 4 });
+    const restock = { field: 'units', op: 'increment', by: 3 };
+    await expect(change('us', restock)).rejects.toMatchObject({ code: 'not_yet_stable' });
+    world.links.healAll();
+    await world.clock.advance(3_000);
+    await change('us', restock);
+    await world.converged();
+    for (const region of regions) expect(await valueIn(region)).toMatchObject({ units: { value: 3 } });
+  });
+});
+
+describe('an erasure in a region that has quarantined an event', () => {
+  const policy = custom<string, string>({
+    name: 'nickname',
+    version: 1,
+    operations: ['call'],
+    initial: '',
+    decide: (_value, { word }) => ({ change: String(word) }),
+    apply: (value, word) => (word > value ? word : value),
+  });
+  const call = { field: 'nickname', op: 'call', word: 'Maria' };
+  /** Only ap has the functions of the policy. */
+  const withPolicyInAp = (
+    consistency: EntityType['consistency'],
+    more: Readonly<Record<string, Field>> = {},
+  ) => ({
+    types: release(consistency, more),
+    releases: new Map([['ap', release(consistency, { ...more, nickname: { policy } })]]),
+  });
+  const quarantinedIn = (world: MemoryWorld, count: number): Promise<void> =>
+    world.clock.until(
+      () =>
+        ['us', 'eu'].every((region) => {
+          const rows = [...world.databases.get(region)!.shard(0).unapplied.values()];
+          return rows.filter(({ state }) => state === 'quarantined').length === count;
+        }),
+      `${count} events are quarantined`,
+    );
+  const statesOf = (world: MemoryWorld) =>
+    new Set(regions.map((region) => world.databases.get(region)?.entities.get('person/acme:1')?.state));
+
+  it('ends the quarantine of changes and erasures from a clock that was a year ahead', async () => {
+    const skewMillis = new Map([['ap', 365 * 86_400_000]]);
+    const { world, name, erase, valueIn, allApplied } = await start('eventual', { skewMillis });
+    await name('ap', 'Maria');
+    await erase('ap');
+    await quarantinedIn(world, 2);
+    await erase('us');
+    await allApplied();
+    const { dot } = await name('us', 'Ada');
+    await allApplied();
+    for (const region of regions) expect(await valueIn(region)).toEqual({ name: 'Ada', tags: [] });
+    expect(statesOf(world).size).toBe(1);
+    const [latest] = await world.run(world.region('us').history(entity, { limit: 1 }));
+    expect(latest?.event).toMatchObject({ dot });
+    expect(latest?.event.time.wallMillis).toBeLessThanOrEqual(world.clock.wallMillis());
+  });
+
+  it('ends that of an unknown policy beside a bounded counter, and the entity can be rebuilt', async () => {
+    const releases = withPolicyInAp('eventual', { units: { policy: boundedCounter({ min: 0 }) } });
+    const { world, send, change, erase, valueIn, allApplied } = await start('eventual', releases);
+    await change('ap', call);
+    await quarantinedIn(world, 1);
+    await erase('us');
+    await allApplied();
+    world.links.isolate('us', ['eu', 'ap']);
+    const operations = [{ field: 'name', op: 'set', value: 'Ada' }];
+    const retried = { kind: 'update', operations, mutationId: world.newMutationId('us') } as const;
+    for (const region of ['us', 'eu']) await send(region, retried);
+    world.links.healAll();
+    await allApplied();
+    for (const region of regions) expect(await valueIn(region)).toMatchObject({ name: 'Ada' });
+    expect(statesOf(world).size).toBe(1);
+    const { findings, skipped } = await world.run(world.region('us').verify({ isDeep: true }));
+    expect(
+      findings.filter(({ entity: found }) => found?.id === entity.id),
+      skipped.join(),
+    ).toEqual([]);
+  });
+
+  it('ends that of an atomic group, whose other entity gets its change', async () => {
+    const { world, send, erase, valueIn, allApplied } = await start('strong', withPolicyInAp('strong'));
+    const lead = (region: string) => world.run(world.region(region).handover(0, region, false));
+    await world.clock.advance(3_000);
+    await lead('ap');
+    const operations = [{ field: 'name', op: 'set', value: 'Ada' }];
+    const other = { entity: { ...entity, id: 'acme:2' }, kind: 'update', operations } as const;
+    await send('ap', { kind: 'update', operations: [call], also: [other] });
+    await quarantinedIn(world, 2);
+    await lead('us');
+    await erase('us');
+    await allApplied();
     for (const region of regions) {
-      expect(await quarantined(region)).toEqual([]);
-      expect(await valueIn(region)).toEqual({ name: 'Ada', tags: [] });
+      expect(await valueIn(region)).toBeUndefined();
+      expect(await valueIn(region, 'acme:2')).toMatchObject({ name: 'Ada' });
     }
-    const states = regions.map((region) => world.databases.get(region)?.entities.get('person/1')?.state);
-    expect(new Set(states).size).toBe(1);
+    expect(statesOf(world).size).toBe(1);
   });
 });

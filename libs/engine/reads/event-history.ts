@@ -1,19 +1,12 @@
-import { formatDot, regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
-import { includes } from '@atoll/core/clocks/version-vector.js';
+import { dotKey, formatDot, regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { emptyVector, includes, union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { isSuperseded, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { erasureStatement, isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type {
-  ArrivalPage,
-  ArrivedEvent,
-  ConflictRow,
-  EventLog,
-  MutationRow,
-  UnappliedRow,
-} from '../ports/event-log.js';
+import type { ArrivalPage, ConflictRow, EventLog, MutationRow, UnappliedRow } from '../ports/event-log.js';
 import type { ErasureStatus, HistoryEntry, WriteState, WriteStatus } from '../ports/service.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 import { removedValue } from './removed-value.js';
@@ -41,7 +34,12 @@ export class EventHistory {
   async ofEntity(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]> {
     typeNamed(entity.type, this.context.userTypes);
     const shard = this.parts.entities.shardOf(entity);
-    const stored = await this.withoutErased(entity, shard, page);
+    const stored = await this.context.log.entityHistory(
+      entity,
+      shard,
+      page,
+      await this.seenByErasures(entity),
+    );
     const unapplied = await this.unapplied(entity, shard);
     const state = await this.parts.entities.stateOf(entity);
     const doubtful = stored.filter(
@@ -53,10 +51,10 @@ export class EventHistory {
       const unappliedRow = isDiscarded ? undefined : unapplied.find(({ dot }) => sameDot(dot, event.dot));
       const entryState = isDiscarded
         ? 'discarded'
-        : (unappliedRow?.state ?? (isDuplicate(state, event.dot) ? 'duplicate' : 'applied'));
+        : (unappliedRow?.state ?? withoutEffect(state, event.dot, event) ?? 'applied');
       return {
         arrival,
-        event,
+        event: withoutValues(state, event),
         hash,
         bytes: bytes.length,
         state: entryState,
@@ -65,29 +63,10 @@ export class EventHistory {
     });
   }
 
-  /** A page of the events that are not erased, and of the erasures. Only the last page is not full. */
-  private async withoutErased(
-    entity: EntityRef,
-    shard: number,
-    page: ArrivalPage,
-  ): Promise<readonly ArrivedEvent[]> {
-    const { limit, bytesMax = Infinity } = page;
-    const shown: ArrivedEvent[] = [];
-    let bytes = 0;
-    for (let next = page; ;) {
-      const stored = await this.context.log.entityHistory(entity, shard, next);
-      const { erased } = await this.parts.entities.stateOf(entity);
-      if (!erased) return stored;
-      for (const one of stored) {
-        if (one.event.erasure === undefined && isErased(one.event, erased.by)) continue;
-        shown.push(one);
-        bytes += one.bytes.length;
-        if (shown.length === limit || bytes >= bytesMax) return shown;
-      }
-      const before = stored.at(-1)?.arrival;
-      if (before === undefined) return shown;
-      next = { ...page, before };
-    }
+  /** The history begins above these events. Those that were concurrent with an erasure stay in it, without their values. */
+  private async seenByErasures(entity: EntityRef): Promise<VersionVector> {
+    const erasures = await this.context.log.erasuresOf(entity);
+    return erasures.reduce((seen, { event }) => union(seen, event.context), emptyVector);
   }
 
   /** @throws OperatingError unknown_type */
@@ -142,11 +121,10 @@ export class EventHistory {
         state: await stateOf(row),
       })),
     );
-    const canonical = copies.find((copy) => copy.state !== 'duplicate') ?? copies[0];
+    const canonical = copies.find(({ state }) => state !== 'duplicate' && state !== 'erased') ?? copies[0];
     const state = canonical?.state ?? 'stored';
     const event = await this.storedEvent(first.dot, first.shard);
-    const isHidden = event?.erasure === undefined && event && isErased(event, entityState.erased?.by);
-    const note = isHidden ? undefined : event?.note;
+    const note = event && withoutValues(entityState, event).note;
     return {
       mutationId,
       state,
@@ -185,9 +163,10 @@ export class EventHistory {
     dot: Dot,
     shard: number,
   ): Promise<WriteState> {
-    if (isDuplicate(state, dot)) return 'duplicate';
     if (!includes(state.seen, dot)) return 'stored';
     const event = await this.storedEvent(dot, shard);
+    const without = withoutEffect(state, dot, event);
+    if (without) return without;
     if (event && isSuperseded(type, state, event.changes)) return 'superseded';
     return this.parts.stabilityTest(shard)(dot) ? 'converged' : 'applied';
   }
@@ -210,7 +189,20 @@ export async function readUnapplied(
   return log.unapplied({ entity, limit: unappliedRowsMax });
 }
 
-function isDuplicate(state: EntityState, dot: UnappliedRow['dot']): boolean {
-  const [canonical] = state.copies.get(`${dot.actor}:${dot.seq}`) ?? [];
-  return canonical !== undefined && (canonical.actor !== dot.actor || canonical.seq !== dot.seq);
+/** Why an applied event has no effect. @param event `undefined` if it was deleted */
+function withoutEffect(
+  state: EntityState,
+  dot: Dot,
+  event: Event | undefined,
+): 'erased' | 'duplicate' | undefined {
+  if (state.erased && includes(state.erased.events, dot) && event?.erasure === undefined) return 'erased';
+  const [canonical = dot] = state.copies.get(dotKey(dot)) ?? [];
+  return sameDot(canonical, dot) ? undefined : 'duplicate';
+}
+
+/** The event as clients may see it. */
+function withoutValues({ erased }: EntityState, event: Event): Event {
+  if (event.erasure !== undefined || !isErased(event, erased?.by)) return event;
+  const { note: _, ...rest } = event;
+  return { ...rest, changes: [] };
 }

@@ -125,6 +125,7 @@ export class PastReads {
   ): Promise<VersionVector> {
     const { entity, present } = logged;
     const isApplied = shard === logged.shard && includes(present.seen, dot);
+    if (isApplied && includes(present.erased?.events ?? emptyVector, dot)) return emptyVector;
     if (isApplied && includes(base.state.seen, dot)) throw historyDeleted(entity, base);
     const events = isApplied ? await eventsOf(this.context, logged)(withoutDots(present.seen, [dot]), 1) : [];
     const event = events.find((one) => sameDot(one.dot, dot));

@@ -120,7 +120,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     lostCommits,
     requests,
   });
-  const retention = buildRetention(context, { owned, declarations, replication, ownCommands });
+  const retention = buildRetention(context, { owned, declarations, replication, antiEntropy, ownCommands });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const queries = buildQueries(context, { antiEntropy, reads });
   const verification = buildVerification(context, {

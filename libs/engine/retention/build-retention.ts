@@ -1,3 +1,4 @@
+import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Declarations } from '../declarations/build-declarations.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -16,11 +17,13 @@ export function buildRetention(
     owned: { workQueue },
     declarations: { knownTypes },
     replication: { stable, peerTracker },
+    antiEntropy: { staleness },
     ownCommands,
   }: {
     readonly owned: OwnedShards;
     readonly declarations: Declarations;
     readonly replication: Replication;
+    readonly antiEntropy: AntiEntropyComponents;
     readonly ownCommands: OwnCommands;
   },
 ) {
@@ -31,6 +34,6 @@ export function buildRetention(
     marks,
     bases,
     runnable: new Retention(context, { workQueue, peerTracker, marks, bases, erasures }),
-    expiry: new Expiry(context, { workQueue, peerTracker, ownCommands, marks }),
+    expiry: new Expiry(context, { workQueue, staleness, ownCommands, marks }),
   };
 }

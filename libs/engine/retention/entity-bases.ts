@@ -1,10 +1,18 @@
 import { formatDot } from '@atoll/core/clocks/dot.js';
-import { covers, includes, intersection, union, withDot } from '@atoll/core/clocks/version-vector.js';
+import {
+  covers,
+  emptyVector,
+  includes,
+  intersection,
+  union,
+  withDot,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { advanceCheckpoint } from '@atoll/core/entity/checkpoint.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { isErased } from '@atoll/core/entity/erasure.js';
+import { countErased, withoutErased } from '@atoll/core/entity/erasure.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
@@ -18,7 +26,7 @@ import {
 } from '@atoll/core/retention/base.js';
 import type { KnownTypes } from '../declarations/known-types.js';
 import { checkReadable, checkReadableBase } from '../executor/readable-history.js';
-import { firstPageEvents } from '../history/entity-events.js';
+import { eventPages, firstPageEvents, type ReadEvents } from '../history/entity-events.js';
 import { sleep } from '../ports/clock.js';
 import type { BaseChange } from '../ports/retention-log.js';
 import { isStorageError } from '../runtime/errors.js';
@@ -66,7 +74,7 @@ export class EntityBases {
     ids: readonly string[],
     target: BaseTarget,
   ): Promise<Obstacle | undefined> {
-    const { log, telemetry } = this.context;
+    const { log } = this.context;
     let obstacle: Obstacle | undefined;
     for (let from = 0; from < ids.length;) {
       const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
@@ -83,15 +91,62 @@ export class EntityBases {
         if (result && 'cause' in result) obstacle ??= result;
         else if (result) changes.push(result);
       }
-      if (changes.length > 0)
-        telemetry.count(
-          'events_deleted_total',
-          { type: type.name },
-          await log.deleteEvents(ownerOf(state), changes),
-        );
+      if (changes.length > 0) await this.store(state, type, changes);
       from += bases.length;
     }
     return obstacle;
+  }
+
+  /**
+   * Moves the base of an entity past its erased events in a mark (PROTOCOL §17). It only counts them, so no policy is involved.
+   *
+   * @returns `kept` if the deletion had no effect, because another process owns the shard or has moved the base
+   * @throws LogUnavailable
+   */
+  async deleteErased(
+    state: ShardState,
+    type: EntityType,
+    entity: EntityRef,
+    mark: VersionVector,
+  ): Promise<Obstacle | 'deleted' | 'kept'> {
+    const { log } = this.context;
+    const [row] = await log.states([entity], Infinity);
+    const [base] = await log.bases([entity], Infinity);
+    return orDamage(entity, async () => {
+      const stored =
+        row?.state === undefined ? undefined : decode(type, entity, { present: row.state, base });
+      const erased = stored?.present.erased;
+      if (!erased)
+        throw new OperatingError('internal', `The state of ${entityKey(entity)} lacks its erasure`);
+      const last = intersection(mark, erased.events);
+      const read: ReadEvents = async (above, limit) =>
+        (await this.readPage(state.shard, stored, { above, limit })).filter(({ dot }) => includes(last, dot));
+      let after = stored.base.state;
+      for await (const page of eventPages(this.context, read, after.seen))
+        after = countErased(after, erased.by, page);
+      const moved = {
+        ...stored.base,
+        state: after,
+        known: union(stored.base.known, union(after.seen, erased.by)),
+      };
+      checkReadableBase(entity, moved);
+      await this.store(state, type, [baseChange(type, stored, moved)]);
+      // Of each actor, one erasure stays.
+      const left = await log.entityEvents(entity, state.shard, emptyVector, 2);
+      return left.some(({ event }) => event.erasure === undefined && includes(last, event.dot))
+        ? 'kept'
+        : 'deleted';
+    });
+  }
+
+  /** @throws LogUnavailable */
+  private async store(state: ShardState, type: EntityType, changes: readonly BaseChange[]): Promise<void> {
+    const { log, telemetry } = this.context;
+    telemetry.count(
+      'events_deleted_total',
+      { type: type.name },
+      await log.deleteEvents(ownerOf(state), changes),
+    );
   }
 
   /** @returns `undefined` if the entity has no base, and gets none @throws OperatingError if it cannot be read; LogUnavailable */
@@ -116,9 +171,7 @@ export class EntityBases {
       const events = page.filter(({ dot, context }) => includes(next, dot) && covers(next, context));
       checkReadable(type, entity, events, present);
       // No policy reads an erased event, and its timestamp may be far ahead.
-      const counted = events.filter(
-        (event) => event.erasure !== undefined || !isErased(event, present.erased?.by),
-      );
+      const counted = withoutErased(events, present.erased?.by);
       const obstacle = await this.requireFinal(state, type, counted);
       if (obstacle) return obstacle;
       for (const { dot } of events) known = withDot(known, dot);
@@ -128,16 +181,7 @@ export class EntityBases {
     }
     // An unchanged base is stored again, because an interrupted deletion may have left some of its events.
     const base = step.value.state === before.state ? before : { state: step.value.state, known, untilMillis };
-    if (base.state.events === 0) return undefined;
-    return {
-      entity,
-      base: canonicalText(encodeBase(type, base)),
-      events: base.state.events,
-      eventsBefore: before.state.events,
-      upTo: base.state.seen,
-      kept: keptEvents(type, base),
-      untilMillis: base.untilMillis,
-    };
+    return base.state.events === 0 ? undefined : baseChange(type, stored, base);
   }
 
   /** Damage must not become part of a base: other regions delete their copies of the event. @throws EventsMissing, LogUnavailable */
@@ -176,6 +220,18 @@ export class EntityBases {
       detail: `not all regions have confirmed the policy of ${type.name}.${open[0]}`,
     };
   }
+}
+
+function baseChange(type: EntityType, { entity, base: before }: StoredEntity, base: Base): BaseChange {
+  return {
+    entity,
+    base: canonicalText(encodeBase(type, base)),
+    events: base.state.events,
+    eventsBefore: before.state.events,
+    upTo: base.state.seen,
+    kept: keptEvents(type, base),
+    untilMillis: base.untilMillis,
+  };
 }
 
 /** @throws OperatingError internal */

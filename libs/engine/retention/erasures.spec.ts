@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import * as schema from '@atoll/schema';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { Command } from '../ports/service.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import type { Command, FieldOperation } from '../ports/service.js';
 
 const fields = {
   register: schema.lastWriterWins(),
@@ -13,6 +14,13 @@ const fields = {
 const { entityTypes: types } = schema.defineAtoll({
   entities: {
     person: schema.entity({ fields }),
+    stock: schema.entity({
+      fields: {
+        register: fields.register,
+        units: schema.boundedCounter({ min: 0, escrowLease: { millis: 1_000 } }),
+      },
+    }),
+    account: schema.entity({ fields: { register: fields.register }, consistency: 'strong' }),
     cart: schema.entity({ fields, historyDays: 7, expires: true }),
   },
 });
@@ -21,10 +29,10 @@ const wait = { maxWaitMillis: 5_000 };
 /** Longer than 7 marks and the confirmation of a policy. */
 const historyMillis = 10_000;
 
-async function start(type: string) {
+async function start(type: string, options: Partial<MemoryWorldOptions> = {}) {
   const short = { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 };
   const timing = new Map(regions.map((region) => [region, short]));
-  const world = await MemoryWorld.started({ regions, types, shards: 1, timing });
+  const world = await MemoryWorld.started({ regions, types, shards: 1, timing, ...options });
   const entity = { type, id: '1' };
   const send = (region: string, command: Omit<Command, 'entity'>) =>
     world.run(world.region(region).submit({ entity, caller: 'app', ...command }, wait));
@@ -65,6 +73,7 @@ describe('erased events', () => {
     const { world, entity, send, write, valueIn, historyIn } = await start('person');
     await write('us', 'Maria 1');
     await world.converged();
+    const beforeMillis = world.clock.wallMillis() - 1;
     world.links.isolate('us', ['eu', 'ap']);
     await send('us', { kind: 'erase', operations: [], note: 'ticket 17' });
     await write('us', 'Ada');
@@ -82,6 +91,10 @@ describe('erased events', () => {
       const audit = await world.run(world.region(region).erasures(entity));
       expect(audit).toMatchObject([{ completedMillis: expect.any(Number), isSigned: true }]);
       expect((await historyIn(region)).map(({ kind }) => kind)).toEqual(['update', 'delete']);
+      const past = world.region(region).readPast(entity, { atMillis: beforeMillis }, wait);
+      expect((await world.run(past)).value).toBeUndefined();
+      // The type keeps all its other events, so a deploy can still replace a policy.
+      expect(JSON.stringify([...world.databases.get(region)!.types.values()])).not.toContain('isFinal');
       expect(await valueIn(region)).toMatchObject({
         register: 'Ada',
         values: 'Ada',
@@ -90,9 +103,53 @@ describe('erased events', () => {
       });
     }
   });
+
+  it('are deleted although escrow was revoked after the erasure', async () => {
+    const { world, send } = await start('stock');
+    const change = (region: string, operation: FieldOperation) =>
+      send(region, { kind: 'update', operations: [operation] });
+    await change('us', { field: 'register', op: 'set', value: 'Maria' });
+    await send('us', { kind: 'erase', operations: [] });
+    await world.clock.advance(1_000);
+    await change('us', { field: 'units', op: 'increment', by: 5 });
+    await world.converged();
+    world.links.isolate('us', ['eu', 'ap']);
+    await world.clock.advance(4_000);
+    await change('eu', { field: 'units', op: 'spend', by: 5 });
+    expect(world.count('escrow_revocations_total')).toBe(1);
+    expect(storesName(world, 'eu')).toBe(true);
+    world.links.healAll();
+    await world.clock.advance(historyMillis);
+    for (const region of regions) expect(storesName(world, region)).toBe(false);
+  });
+
+  it('are deleted with a strong write of a deposed leader, which was discarded', async () => {
+    const { world, entity, send } = await start('account');
+    const set = (value: string) =>
+      ({ kind: 'update', operations: [{ field: 'register', op: 'set', value }] }) as const;
+    await send('us', set('Ada'));
+    await world.run(world.region('us').handover(0, 'us', false));
+    await send('us', set('Ada'));
+    await world.converged();
+    world.links.isolate('us', ['eu', 'ap']);
+    const undecided = world.region('us').submit({ entity, ...set('Maria') }, { maxWaitMillis: 500 });
+    await expect(world.run(undecided)).rejects.toMatchObject({ code: 'deadline_exceeded' });
+    await world.run(world.region('eu').handover(0, 'eu', true));
+    await send('eu', { kind: 'erase', operations: [] });
+    world.links.healAll();
+    await world.clock.until(
+      () => world.databases.get('eu')!.shard(0).discarded.size > 0,
+      'the write is discarded',
+    );
+    expect(storesName(world, 'eu')).toBe(true);
+    await world.clock.advance(historyMillis);
+    for (const region of regions) expect(storesName(world, region)).toBe(false);
+  });
 });
 
 describe('an entity of a type with `expires`', () => {
+  const addCup = { kind: 'update', operations: [{ field: 'set', op: 'add', element: 'cup' }] } as const;
+
   it('is deleted once, when it had no change for the time of its history', async () => {
     const { world, send, valueIn } = await start('cart');
     for (const region of [...regions, ...regions, ...regions]) {
@@ -105,19 +162,37 @@ describe('an entity of a type with `expires`', () => {
     expect(JSON.parse(world.databases.get('us')!.entities.get('cart/1')!.state).events).toBe(10);
   });
 
-  it('stays while a region is silent, also if it is old enough', async () => {
-    const { world, write, valueIn } = await start('cart');
-    await write('us', 'tea');
+  it('stays while its region lacks a change of another one, also if it is old enough', async () => {
+    const slow = { retentionCheckMillis: 250, markMillis: 3_000, historyDayMillis: 3_000 };
+    const timing = new Map(regions.map((region) => [region, slow]));
+    const { world, send, write, valueIn } = await start('cart', { timing, skewMillis: new Map() });
+    const { dot } = await write('us', 'tea');
     const marks = () =>
       world.databases
         .get('us')!
         .shard(0)
-        .marks.filter(({ cursors }) => cursors.size > 0);
-    await world.clock.until(() => marks().length === 4, 'the cart is four marks from its age');
-    world.links.isolate('us', ['eu', 'ap']);
+        .marks.filter(({ cursors }) => includes(cursors, dot));
+    await world.clock.until(() => marks().length === 7, 'the cart is one mark from its age');
+    // Heartbeats arrive, but us quarantines the change.
+    world.setSkew('ap', 3_600_000);
+    await send('ap', addCup);
     await world.clock.advance(historyMillis);
-    expect(marks().length).toBeGreaterThanOrEqual(8);
+    expect(marks()).toHaveLength(8);
     expect(await valueIn('us')).toMatchObject({ set: ['tea'] });
+  });
+
+  it('has a conflict with a change that was on its way', async () => {
+    const { world, entity, send, write, valueIn } = await start('cart');
+    await write('us', 'tea');
+    const { entities } = world.databases.get('us')!;
+    await world.clock.until(() => entities.get('cart/1')?.value === null, 'the cart has expired in us');
+    await send('ap', addCup);
+    await world.converged();
+    for (const region of regions) {
+      expect(await valueIn(region)).toMatchObject({ set: ['cup'] });
+      const conflicts = await world.run(world.region(region).conflicts({ entity, limit: 9 }));
+      expect(conflicts).toMatchObject([{ field: '*' }]);
+    }
   });
 
   it('needs `historyDays`', () => {

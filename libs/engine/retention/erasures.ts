@@ -1,13 +1,10 @@
-import { covers, intersection } from '@atoll/core/clocks/version-vector.js';
-import { assert } from '@atoll/core/encoding/assert.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
-import { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { decodeStoredState, storedBase } from '../shard/decode-stored-state.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { EntityBases, Obstacle } from './entity-bases.js';
-import { ownerOf, type BaseTarget, type Marks } from './marks.js';
+import { ownerOf, type Marks } from './marks.js';
 
 /** Erasures of a stream that one round completes. The others follow in the next rounds. */
 const erasuresMax = 1_000;
@@ -22,7 +19,7 @@ export class Erasures {
   /** @returns the first obstacle @throws LogUnavailable */
   async completeDue(state: ShardState): Promise<Obstacle | undefined> {
     const { shard } = state;
-    const target = await this.parts.marks.target(shard, historyDaysMin);
+    const target = await this.parts.marks.earlierTarget(shard, historyDaysMin);
     if (!target) return undefined;
     let obstacle: Obstacle | undefined;
     for (const [actor, to] of target.upTo) {
@@ -30,7 +27,7 @@ export class Erasures {
         { shard, actor, from: 1, to },
         erasuresMax,
       )) {
-        const found = await this.complete(state, event, target).catch(toObstacle);
+        const found = await this.complete(state, event, target.next);
         obstacle ??= found;
       }
     }
@@ -44,33 +41,21 @@ export class Erasures {
     return false;
   }
 
+  /** @param mark has all events that had not seen the erasure */
   private async complete(
     state: ShardState,
     { entity, dot }: Event,
-    { upTo, next }: BaseTarget,
+    mark: VersionVector,
   ): Promise<Obstacle | undefined> {
     const { log, types } = this.context;
     const type = types.get(entity.type);
-    const text = (await log.states([entity], Infinity))[0]?.state;
     // Another process of this region has applied the erasure, and this one has not learned its type yet.
-    if (!type || text === undefined) return undefined;
-    const { erased } = decodeStoredState(type, entity, text);
-    assert(erased !== undefined, 'an audit entry commits with the state that it has erased');
-    const obstacle = await this.parts.bases.advance(state, type, [entity.id], {
-      upTo: intersection(upTo, erased.events),
-      next,
-    });
-    if (obstacle) return obstacle;
-    await log.deleteDiscarded(ownerOf(state), entity, upTo);
-    // Events that are concurrent with the erasure can be one mark younger.
-    const base = await storedBase(log, entity, type);
-    if (covers(base.state.seen, intersection(next, erased.events)))
-      await log.completeErasure(ownerOf(state), dot);
+    if (!type) return undefined;
+    const result = await this.parts.bases.deleteErased(state, type, entity, mark);
+    if (result === 'kept') return undefined;
+    if (result !== 'deleted') return result;
+    await log.deleteDiscarded(ownerOf(state), entity, mark);
+    await log.completeErasure(ownerOf(state), dot);
     return undefined;
   }
-}
-
-function toObstacle(error: unknown): Obstacle {
-  if (!(error instanceof OperatingError)) throw error;
-  return { cause: 'damage', detail: error.message.replace(/\.$/, '') };
 }

@@ -3,9 +3,9 @@ import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
+import type { Staleness } from '../anti-entropy/staleness.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ListedRow } from '../ports/entity-row.js';
-import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
@@ -15,7 +15,7 @@ import type { Marks } from './marks.js';
 
 export interface ExpiryParts {
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
-  readonly peerTracker: Pick<PeerTracker, 'isReporting'>;
+  readonly staleness: Pick<Staleness, 'age' | 'sinceOf'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
   readonly marks: Marks;
 }
@@ -23,6 +23,8 @@ export interface ExpiryParts {
 const pageRows = 200;
 const pageBytesMax = 1024 * 1024;
 const submitMillisMax = 5_000;
+/** Only a change that is younger can be concurrent with an expiry. A heartbeat and its echo take up to 1 s between continents. */
+const stalenessMillisMax = 2_000;
 
 /**
  * Deletes the entities of types with `expires` that had no event for `historyDays` (PROTOCOL §17). It reads them once a day, so it
@@ -62,7 +64,7 @@ export class Expiry {
     const oldEvents = new Map<number, VersionVector>();
     for (const shard of this.parts.workQueue.owned()) {
       const ageMillis = nowMillis - (this.scannedAtMillis.get(`${shard} ${type.name}`) ?? -Infinity);
-      if (ageMillis < timing.historyDayMillis || !this.reportingRegions(shard)) continue;
+      if (ageMillis < timing.historyDayMillis || !this.freshRegions(shard)) continue;
       const target = await this.parts.marks.target(shard, type.historyDays ?? Infinity);
       if (target) oldEvents.set(shard, target.upTo);
     }
@@ -77,7 +79,7 @@ export class Expiry {
 
   private async deleteIfOld(type: EntityType, row: ListedRow, old: VersionVector | undefined): Promise<void> {
     const { entity, shard } = row;
-    const regions = old && this.reportingRegions(shard);
+    const regions = old && this.freshRegions(shard);
     if (!regions) return;
     try {
       const { seen } = decodeStoredState(type, entity, row.state);
@@ -92,13 +94,15 @@ export class Expiry {
     }
   }
 
-  /** The regions that are not removed, sorted; `undefined` if one is silent, because it may be changing an old entity. */
-  private reportingRegions(shard: number): readonly string[] | undefined {
+  /** The regions that are not removed, sorted; `undefined` if one may have changed an old entity, and that is not applied here. */
+  private freshRegions(shard: number): readonly string[] | undefined {
     const { identity, peers } = this.context;
-    const actors = this.parts.workQueue.stateOf(shard)?.actors;
+    const { staleness, workQueue } = this.parts;
+    const actors = workQueue.stateOf(shard)?.actors;
     if (!actors?.isJoined) return undefined;
     const others = peers.regions.filter((region) => countsForStability(actors, region));
-    const areReporting = others.every((region) => this.parts.peerTracker.isReporting(region, shard));
-    return areReporting ? [identity.region, ...others].sort() : undefined;
+    const isFresh = (region: string): boolean =>
+      (staleness.age(staleness.sinceOf(shard, region, 'applied')) ?? Infinity) <= stalenessMillisMax;
+    return others.every(isFresh) ? [identity.region, ...others].sort() : undefined;
   }
 }

@@ -38,7 +38,11 @@ export class Marks {
       historyDaysMin,
       ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays),
     );
-    await log.addMark(ownerOf(state), { cursors: storedVector(state), createdMillis }, this.marksIn(days));
+    await log.addMark(
+      ownerOf(state),
+      { cursors: storedVector(state), createdMillis },
+      this.marksIn(days) + 1,
+    );
     return undefined;
   }
 
@@ -48,8 +52,16 @@ export class Marks {
    * @returns `undefined` if the shard has no such mark, or a region has not confirmed it: one that joins may still fetch these events
    * @throws LogUnavailable
    */
-  async target(shard: number, days: number): Promise<BaseTarget | undefined> {
-    const age = this.marksIn(days);
+  target(shard: number, days: number): Promise<BaseTarget | undefined> {
+    return this.pair(shard, this.marksIn(days));
+  }
+
+  /** As `target`, one mark earlier. So also the events that are concurrent with `upTo` are old enough. */
+  earlierTarget(shard: number, days: number): Promise<BaseTarget | undefined> {
+    return this.pair(shard, this.marksIn(days) + 1);
+  }
+
+  private async pair(shard: number, age: number): Promise<BaseTarget | undefined> {
     const [mark, next] = await this.context.log.marks(shard, [age, age - 1]);
     if (!mark || !next || !covers(this.stable(shard), next.cursors)) return undefined;
     return { upTo: mark.cursors, next: next.cursors };

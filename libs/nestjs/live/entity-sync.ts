@@ -34,6 +34,8 @@ interface Attempt {
   session?: string;
   /** The version of the entity after the last step. */
   seen: Seen;
+  /** The version after each stored change. */
+  readonly written: Seen[];
 }
 
 type Refusal = Extract<SyncOutcome, { readonly refused: string }>;
@@ -85,18 +87,21 @@ export class EntitySync {
       fields: fields ?? {},
       doubtfulCount: this.sentCount,
       seen: {},
+      written: [],
     };
     if (fields === undefined && attempt.doubtfulCount === 0) return { denied: noReadAccess };
 
     const before = await this.read(attempt);
-    if (isErasedSince(after, before)) return { erased: true };
+    const earlier = findErasure([after], before);
+    if (earlier) return earlier;
     // `after`
     const isBehind = !covers(before.seen, after);
     const outcomes = isBehind ? [] : await this.executeAll(attempt);
     // `tries`: the page would conclude that the changes without an outcome are not stored.
     if (outcomes.length < attempt.doubtfulCount) throw unavailable();
     const read = outcomes.length === 0 ? before : await this.read(attempt);
-    if (isErasedSince(after, read)) return { erased: true };
+    const erasure = findErasure([after, ...attempt.written], read);
+    if (erasure) return erasure;
     return { outcomes, isBehind, ...resultOf(read), session: attempt.session ?? '', fields: attempt.fields };
   }
 
@@ -155,6 +160,7 @@ export class EntitySync {
       this.sentCount = Math.max(this.sentCount, index + 1);
       attempt.session = session;
       // A change that was stored before returns the version of that time.
+      attempt.written.push(seen);
       if (!covers(attempt.seen, seen)) attempt.seen = seen;
       const [actor = '', , seq] = dot.split(':');
       return { dot: { actor, seq: Number(seq) } };
@@ -188,10 +194,23 @@ function covers(seen: Seen, other: Seen): boolean {
   return Object.entries(other).every(([actor, seq]) => (seen[actor] ?? 0) >= seq);
 }
 
-/** A page without a version has read nothing. */
-function isErasedSince(after: Seen, { erasedAt }: ListedEntity): boolean {
-  if (erasedAt === undefined || Object.keys(after).length === 0) return false;
-  return !covers(after, Object.fromEntries(decodeVersion(erasedAt) ?? []));
+export function seenOf(version: string): Seen {
+  return Object.fromEntries(decodeVersion(version) ?? []);
+}
+
+/** `erased`. @param versions of which the page has values. An empty one has none */
+function findErasure(
+  versions: readonly Seen[],
+  { erasureVersion: id }: ListedEntity,
+): SyncResponse | undefined {
+  if (id === undefined) return undefined;
+  const erased = seenOf(id);
+  if (versions.every((seen) => Object.keys(seen).length === 0 || covers(seen, erased))) return undefined;
+  const reason = 'This was erased, together with the changes that were not saved.';
+  return {
+    erased,
+    refusal: { id, kind: 'update', operations: [], reason, code: 'erased', isUndecided: true },
+  };
 }
 
 function isTextUpdate({ kind, operations }: SyncChange, fields: FieldDescriptions): boolean {

@@ -1,4 +1,3 @@
-import { decodeVersion } from '@atoll/api/etag.js';
 import type { EntityRef, JsonObject, ListedEntity } from '@atoll/api/types.js';
 import { AtollError, type LiveList } from '@atoll/client';
 import {
@@ -11,6 +10,7 @@ import {
   type WatchEvent,
   type WatchRequest,
 } from '@atoll/client/internal';
+import { seenOf } from './entity-sync.js';
 import type { LiveContext } from './live-context.js';
 import { isAboutInput, reasonOf } from './live-error.js';
 import { whyInvalidId, whyInvalidQuery } from './live-requests.js';
@@ -213,13 +213,14 @@ function subjectOf(event: WatchEvent): string {
 }
 
 function rowOf(
-  row: Pick<ListedEntity, 'id' | 'version' | 'conflicts'> & { readonly value: unknown },
+  row: Pick<ListedEntity, 'id' | 'version' | 'conflicts' | 'erasureVersion'> & { readonly value: unknown },
 ): ListRow {
-  const { id, value, version, conflicts } = row;
+  const { id, value, version, conflicts, erasureVersion } = row;
   return {
     id,
     value: value as JsonObject,
-    seen: Object.fromEntries(decodeVersion(version) ?? []),
+    seen: seenOf(version),
     conflicts,
+    ...(erasureVersion !== undefined && { erased: seenOf(erasureVersion) }),
   };
 }

@@ -18,7 +18,13 @@ export interface LostWrite {
 export type WriteAtRisk = Omit<LostWrite, 'missingIn' | 'state'>;
 
 const parallelMax = 16;
-const keptStates: ReadonlySet<WriteState> = new Set(['applied', 'superseded', 'duplicate', 'converged']);
+const keptStates: ReadonlySet<WriteState> = new Set([
+  'applied',
+  'superseded',
+  'duplicate',
+  'erased',
+  'converged',
+]);
 
 /** Looks up every acknowledged write in every region, after the regions have converged. */
 export async function findLostWrites(

@@ -565,20 +565,66 @@ describe('a list', () => {
 });
 
 describe('an erased entity', () => {
-  it('leaves a page that was offline, whose changes are not stored', async () => {
+  async function erase(id: string): Promise<void> {
+    const us = createRegionClient({ region: 'us', url: doors.us.url });
+    onTestFinished(() => us.close());
+    await eraseEntity(us, { type: 'item', id, reason: 'test', dryRun: false });
+  }
+  async function recordOf(browser: ReturnType<typeof startBrowser>, id: string): Promise<string> {
+    let kept = '';
+    await browser.alter(id, (record) => ((kept = JSON.stringify(record)), {}));
+    expect(kept).toContain(id);
+    return kept;
+  }
+
+  it('leaves a page that was offline, with one refusal in place of its changes', async () => {
     await items().create('erased', [set('list', 'Maria')]);
     const browser = startBrowser();
     const { item } = await browser.openOffline('erased');
+    const body = liveText(item, 'body');
+    keep(body);
     item.change([set('list', 'Maria Lindqvist')]);
-    const us = createRegionClient({ region: 'us', url: doors.us.url });
-    onTestFinished(() => us.close());
-    await eraseEntity(us, { type: 'item', id: 'erased', reason: 'test', dryRun: false });
+    body.current().text.insert(0, 'Maria');
+    const saved = item.saved();
+    await erase('erased');
     browser.setOnline(true);
+    expect((await saved).refusals).toMatchObject([{ code: 'erased', operations: [] }]);
     await expect.poll(() => item.current()).toMatchObject({ state: 'fresh', value: null, pending: 0 });
-    expect(await stored('erased')).toBeNull();
-    let kept = '';
-    await browser.alter('erased', (record) => ((kept = JSON.stringify(record)), {}));
-    expect(kept).toContain('erased');
-    expect(kept).not.toContain('Maria');
+    expect([await stored('erased'), body.current().text.toString()]).toEqual([null, '']);
+    expect(await recordOf(browser, 'erased')).not.toContain('Maria');
+  });
+
+  it('leaves a page whose first response was on its way', async () => {
+    const browser = startBrowser();
+    const live = browser.open();
+    keep(live.item('described'));
+    await reach(live.item('described'), 'fresh');
+    browser.onResponse = async () => {
+      if (browser.sentOperations().length === 0) return;
+      browser.onResponse = () => undefined;
+      await erase('unanswered');
+      throw new TypeError('network error');
+    };
+    const item = live.item('unanswered');
+    item.change([set('list', 'Maria')]);
+    expect((await item.saved()).refusals).toMatchObject([{ code: 'erased' }]);
+    expect(await recordOf(browser, 'unanswered')).not.toContain('Maria');
+  });
+
+  it('leaves a page that continues from a row of a list', async () => {
+    const browser = startBrowser();
+    const live = browser.open();
+    const item = live.item('again');
+    item.change([set('list', 'Maria')]);
+    await item.saved();
+    await erase('again');
+    await items().change('again', set('list', 'again'));
+    const list = live.item.list('byList', { where: { list: 'again' } });
+    keep(list);
+    await reach(list, 'fresh');
+    item.change(like);
+    expect((await item.saved()).refusals).toEqual([]);
+    expect(await stored('again')).toMatchObject({ likes: 1 });
+    expect(await recordOf(browser, 'again')).not.toContain('Maria');
   });
 });

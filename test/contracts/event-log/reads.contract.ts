@@ -159,6 +159,11 @@ export function readsContract(opened: Opened): void {
     expect(namesOf(await log.entityHistory(cart('1'), 0, { limit: 100 }))).toEqual([
       ...['eu~a:3', 'eu~a:2', 'us~b:8', 'eu~a:1', 'us~b:7'],
     ]);
+    const above = new Map([
+      ['unknown~c', 9],
+      ['eu~a', 2],
+    ]);
+    expect(namesOf(await log.entityHistory(cart('1'), 0, { limit: 2 }, above))).toEqual(['eu~a:3', 'us~b:8']);
     const first = await log.entityHistory(cart('1'), 0, { limit: 2 });
     expect(namesOf(first)).toEqual(['eu~a:3', 'eu~a:2']);
     await writer.write({ events: [storedEvent({ dot: { actor: 'eu~a', seq: 4 }, entity: cart('1') })] });

@@ -17,7 +17,7 @@ export function clusterOf({ stack }: FaultHarness, region: string): Kafka {
   });
 }
 
-interface Record {
+export interface Record {
   readonly partition: number;
   readonly message: KafkaMessage;
 }
@@ -36,7 +36,11 @@ async function rangesSince(cluster: Kafka, topic: string, sinceMillis: number) {
 }
 
 /** Reads the records of a topic from a time until now. */
-async function readTopic(cluster: Kafka, topic: string, sinceMillis: number): Promise<readonly Record[]> {
+export async function readTopic(
+  cluster: Kafka,
+  topic: string,
+  sinceMillis: number,
+): Promise<readonly Record[]> {
   const ranges = await rangesSince(cluster, topic, sinceMillis);
   const ends = new Map(
     ranges.filter(({ offset, end }) => BigInt(offset) < end).map(({ partition, end }) => [partition, end]),

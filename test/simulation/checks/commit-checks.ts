@@ -204,7 +204,7 @@ export function replayPast(
 }
 
 /** The events that had seen every erasure (PROTOCOL §17). */
-function withoutErased(events: readonly Event[]): readonly Event[] {
+export function withoutErased(events: readonly Event[]): readonly Event[] {
   const erasures = events.filter(({ erasure }) => erasure !== undefined);
   return events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
 }

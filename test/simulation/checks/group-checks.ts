@@ -24,11 +24,12 @@ export function checkGroups(database: MemoryDatabase, part: ShardCommit): void {
   if (part.entities.some(({ entity }) => partition.includes(entityKey(entity)))) checkSum(database);
 }
 
-/** Coins only move between the entities of the partition. */
+/** Coins only move between the entities of the partition, until one of them is erased. */
 function checkSum(database: MemoryDatabase): void {
   let sum = 0;
   for (const key of partition) {
-    const value = database.entities.get(key)?.value;
+    const { value, state = '' } = database.entities.get(key) ?? {};
+    if (state.includes('"erased"')) return;
     sum += value ? ((parseJson(value) as { readonly coins?: number }).coins ?? 0) : 0;
   }
   if (sum !== 0)

@@ -2,7 +2,7 @@ import { dotKey, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { majorityOf, type Acks } from '@atoll/core/sessions/acks.js';
 import type { Level } from '@atoll/core/sessions/level.js';
-import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
 import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
 import type { ObservedWorld } from './observed-world.js';
@@ -25,6 +25,9 @@ interface CreatedEvent {
   /** When a client received the acknowledgement of a majority. */
   majorityAtMillis: number;
 }
+
+/** Five marks follow each other no sooner than the rounds of retention do. */
+const expiryMillisMin = 200;
 
 /** Checks what responses promise against all databases and the true time (INV-2, INV-9, INV-10). */
 export class GuaranteeChecks {
@@ -115,6 +118,17 @@ export class GuaranteeChecks {
       check(
         level.kind !== 'quorum' || majorityAtMillis > atMillis,
         `${name}, which a majority stored before the quorum read began`,
+      );
+    }
+  }
+
+  /** PROTOCOL §17: an expiry deletes only old changes. */
+  checkExpiry({ entity, context }: Event): void {
+    for (const { dot, atMillis } of this.created.get(entityKey(entity)) ?? []) {
+      const ageMillis = this.world.clock.monotonicMillis() - atMillis;
+      check(
+        !includes(context, dot) || ageMillis >= expiryMillisMin,
+        `§17: ${entityKey(entity)} expires ${ageMillis.toFixed()} ms after ${dotKey(dot)}`,
       );
     }
   }

@@ -155,7 +155,9 @@ export class HistoryChecks {
           completed: nanoseconds(completedMillis),
         }));
       const writes = this.history.commands.flatMap((sent): readonly PlaceOperation[] => {
-        const value = operationsOn(sent, entity, 'owner').at(-1)?.['value'];
+        const isErasure =
+          sent.command.kind === 'erase' && entityKey(sent.command.entity) === entityKey(entity);
+        const value = isErasure ? null : operationsOn(sent, entity, 'owner').at(-1)?.['value'];
         if (value === undefined || this.recordsOf(sent).length === 0) return [];
         const expected = sent.expectedOwner;
         const completedMillis = this.acknowledgedMillis(sent);

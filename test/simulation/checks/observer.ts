@@ -279,6 +279,12 @@ export class Observer {
     if (Math.abs(aheadMillis) > driftMillisMax)
       throw new BrokenInvariant(`§10: ${dotKey(dot)} is stamped ${aheadMillis} ms ahead of the time`);
     if (isLogEntity(entity)) return;
+    if (event.erasure !== undefined)
+      this.world.tally(event.epoch === undefined ? 'erasure' : 'strong erasure');
+    if (event.note === 'expired') {
+      this.world.tally('entity expired');
+      this.guarantees.checkExpiry(event);
+    }
     this.oracle.addEvent({ name: formatDot(dot, shard), shard, entity, dot, mutationId: mutation.id });
     // A strong event is visible only when it is decided.
     if (event.epoch === undefined) this.guarantees.eventCreated(entity, { shard, dot });

@@ -7,6 +7,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
+import type { Command } from '@atoll/engine/ports/service.js';
 import type { LiveRules } from '@atoll/nestjs';
 import type { LiveService } from '@atoll/nestjs/internal';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
@@ -50,6 +51,7 @@ export class Pages {
   private readonly people: readonly Person[];
   /** Marks for which the rule gives another answer each time. */
   private readonly doubtful = new Set<string>();
+  private readonly deletes: boolean;
   private hasFaults = true;
   private count = 0;
 
@@ -63,7 +65,8 @@ export class Pages {
     const own = { type: random.pick(['note', 'profile']), id: random.pick(['a', 'b']) };
     this.entity = random.chance(0.2) ? accounts[0]! : random.pick([own, ...shared]);
     this.checks = new ScreenChecks(world, this.entity);
-    this.checks.hasDeletes = swarm.has('deletes') && this.entity.id === 'b';
+    this.deletes = swarm.has('deletes') && this.entity.id === 'b';
+    this.checks.hasDeletes = this.deletes || swarm.has('erasures') || swarm.has('expiry');
     if (random.chance(0.25))
       this.faults.keyAgeMillis = timingDefault.mutationRetentionMillis - random.between(600, 2_500);
     const surroundings = { world, random: random.branch('services'), faults: this.faults };
@@ -132,6 +135,8 @@ export class Pages {
   async checkEnd(eventually: Eventually): Promise<void> {
     await eventually(() => this.whyNotEqual());
     this.checks.checkEnd(this.storedValue() ?? {});
+    for (const { name, browser } of this.people)
+      this.checks.checkErased(name, browser.records.get(entityKey(this.entity)));
   }
 
   private createPerson(name: string): Person {
@@ -196,6 +201,7 @@ export class Pages {
     else if (random.chance(0.1)) faults.unreachable.clear();
     if (random.chance(0.01)) browser.clockErrorMillis = random.between(-7_200_000, 7_200_000);
     if (random.chance(0.06)) this.splice(region).catch(world.fail);
+    if (this.swarm.has('erasures') && random.chance(0.015)) this.erase(region).catch(world.fail);
     if (!random.chance(browser.isOnline ? 0.03 : 0.25)) return;
     browser.setOnline(!browser.isOnline);
     world.note(`${name} is ${browser.isOnline ? 'online' : 'offline'}`);
@@ -215,7 +221,7 @@ export class Pages {
     else if (random.chance(0.03)) tab.setHidden(true);
     else if (page.object.current().value === undefined) return;
     else if (random.chance(0.05)) page.object.current().refusals.forEach(({ dismiss }) => dismiss());
-    else if (this.checks.hasDeletes && random.chance(0.015)) this.delete(person, page);
+    else if (this.deletes && random.chance(0.015)) this.delete(person, page);
     else if (random.chance(0.35)) this.type(person, page);
     else this.change(person, page);
   }
@@ -255,17 +261,25 @@ export class Pages {
     const { world, entity, checks } = this;
     world.note(`${name} deletes`);
     world.tally('delete of a page');
-    // The other checks then expect no exact counters of the entity.
-    this.history.commands.push({
-      command: { entity, kind: 'delete', operations: [] },
-      mutationId: `delete of ${name}`,
-      expectedOwner: undefined,
-      invokedMillis: world.now,
-      acknowledgements: [],
-      isInDoubt: true,
-    });
+    this.record({ entity, kind: 'delete', operations: [] }, `delete of ${name}`);
     checks.person(name).hasPendingDelete = true;
     object.delete();
+  }
+
+  private async erase(region: string): Promise<void> {
+    const { world, entity } = this;
+    const mutationId = world.mutationId(region);
+    const command = { entity, kind: 'erase', operations: [], mutationId } as const;
+    world.note(`${region} erases the entity of the pages`);
+    this.record(command, mutationId);
+    await request(world, region, (service) => service.submit(command, { maxWaitMillis: 1_000 }));
+  }
+
+  /** The other checks then expect no exact counters of the entity. */
+  private record(command: Command, mutationId: string): void {
+    const invokedMillis = this.world.now;
+    const sent = { command, mutationId, expectedOwner: undefined, invokedMillis, isInDoubt: true };
+    this.history.commands.push({ ...sent, acknowledgements: [] });
   }
 
   private note(person: Person, page: OpenPage, made: Pick<MadeChange, 'name' | 'isText' | 'replaces'>): void {

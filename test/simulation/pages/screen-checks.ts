@@ -1,8 +1,10 @@
 import { ContentString, decodeUpdate, Item } from 'yjs';
 import type { EntityRef, FieldOperation, JsonObject, Seen } from '@atoll/api/types.js';
 import type { EntityRecord } from '@atoll/client/internal';
-import { entityKey } from '@atoll/core/events/event.js';
-import { BrokenInvariant, readEvent } from '../checks/commit-checks.js';
+import { dotKey } from '@atoll/core/clocks/dot.js';
+import type { Event } from '@atoll/core/events/event.js';
+import { BrokenInvariant, withoutErased } from '../checks/commit-checks.js';
+import { logOf } from '../checks/erasure-checks.js';
 import type { SimWorld } from '../world/sim-world.js';
 
 /**
@@ -79,6 +81,7 @@ export class ScreenChecks {
       if (this.refusalIds.has(id)) continue;
       this.refusalIds.add(id);
       this.world.tally(isUndecided ? 'change of a page undecided' : 'change of a page refused');
+      if (code === 'erased') this.world.tally('change of a page erased');
       if (code === 'mutation_expired') this.world.tally('key of a page expired');
       for (const change of operations.flatMap(namesIn).flatMap((name) => this.made.get(name) ?? [])) {
         // A page also sends text that a region has lost: that of other people, and its own.
@@ -152,6 +155,15 @@ export class ScreenChecks {
     }
   }
 
+  /** A page that has the last version keeps no change that was erased. */
+  checkErased(person: string, record: EntityRecord | undefined): void {
+    const events = logOf(this.world.databases[0]!, this.entity);
+    const left = withoutErased(events);
+    const erased = new Set(events.flatMap((event) => (left.includes(event) ? [] : dotKey(event.dot))));
+    for (const { dot } of record?.changes ?? [])
+      this.check(!dot || !erased.has(dotKey(dot)), `${person} keeps the erased change ${dot && dotKey(dot)}`);
+  }
+
   /** The cell of a person has only the last change. Refused and undecided ones do not count. */
   private checkOrder({ marks = {}, cells = {} }: PageValue): void {
     const stored = Object.keys(marks)
@@ -171,9 +183,9 @@ export class ScreenChecks {
     // A page that continues behind can write where a delete is missing.
     if (this.person(viewer).hasPendingDelete || this.person(author).behindMillis >= 0) return true;
     if (world.observer.lostDatabases > 0) return true;
-    return world.databases
-      .flatMap(({ shards }) => shards.flatMap(({ histories }) => histories.get(entityKey(this.entity)) ?? []))
-      .some(({ actor, seq, bytes }) => seq > (seen[actor] ?? 0) && readEvent(bytes).kind === 'delete');
+    const isUnseenDelete = ({ kind, dot }: Event): boolean =>
+      kind === 'delete' && dot.seq > (seen[dot.actor] ?? 0);
+    return world.databases.some((database) => logOf(database, this.entity).some(isUnseenDelete));
   }
 
   private check(condition: boolean, sentence: string): void {

@@ -93,10 +93,10 @@ export class Client {
     // The other entities are never deleted, so their counters have an exact value.
     if (swarm.has('deletes') && entity.id === 'b' && random.chance(0.15))
       return this.submit({ entity, kind: 'delete', operations: [] });
-    if (swarm.has('erasures') && entity.id === 'b' && random.chance(0.08)) {
-      world.tally('erasure');
+    // Accounts have atomic groups, whose sum is checked until one is erased.
+    const erasureChance = entity.id === 'b' ? 0.06 : entity.id === 'p:c' ? 0.03 : 0;
+    if (swarm.has('erasures') && random.chance(erasureChance))
       return this.submit({ entity, kind: 'erase', operations: [] });
-    }
     const operations = drawOperations(
       { type: entity.type, release: world.releaseOf(this.region) },
       random,
@@ -303,10 +303,16 @@ export class Client {
     if (reads === undefined || reads instanceof OperatingError) return;
     world.tally('read of a group');
     const sum = reads.reduce((total, { value }) => total + Number(value?.['coins'] ?? 0), 0);
-    if (sum !== 0)
+    if (sum !== 0 && reads.every(({ entity }) => !this.wasErased(entity)))
       world.observer.promiseBroken(
         new BrokenInvariant(`INV-11: ${region} shows a part of a change: the sum is ${sum}`),
       );
+  }
+
+  private wasErased(entity: EntityRef): boolean {
+    return this.history.commands.some(
+      ({ command }) => command.kind === 'erase' && entityKey(command.entity) === entityKey(entity),
+    );
   }
 
   private received(

@@ -1,4 +1,4 @@
-import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
@@ -46,18 +46,14 @@ const retentionTiming: Timing = {
   historyDayMillis: 50,
 };
 
-function withHistoryDays(types: EntityTypes, { expires }: Shape): EntityTypes {
-  // Types with different histories leave gaps in a stream.
-  return new Map(
-    [...types].map(([name, type], index) => [
-      name,
-      {
-        ...type,
-        historyDays: index % 3 === 2 ? 14 : 7,
-        ...(expires && type.consistency === 'eventual' && { expires }),
-      },
-    ]),
-  );
+function withHistoryDays(types: EntityTypes, { expires, keepsSomeEvents, shards }: Shape): EntityTypes {
+  const withHistory = (type: EntityType, index: number): EntityType => {
+    if (keepsSomeEvents && (index + shards) % 2 === 0) return type;
+    // Types with different histories leave gaps in a stream.
+    const historyDays = index % 3 === 2 ? 14 : 7;
+    return { ...type, historyDays, ...(expires && type.consistency === 'eventual' && { expires }) };
+  };
+  return new Map([...types].map(([name, type], index) => [name, withHistory(type, index)]));
 }
 
 /** Longest time until a crashed process is restarted. */

@@ -15,6 +15,7 @@ import {
   whyOutdated,
 } from '../checks/commit-checks.js';
 import { withDeleted } from '../checks/deleted-events.js';
+import { checkErased, whyNotErased } from '../checks/erasure-checks.js';
 import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
 import { Pages } from '../pages/pages.js';
 import { Client, request } from './clients.js';
@@ -225,6 +226,9 @@ async function probe(world: SimWorld, region: string): Promise<void> {
 async function checkEnd(run: Run): Promise<void> {
   const { world, swarm, history } = run;
   const { observer } = world;
+  // After that, no region creates an event by itself.
+  if (swarm.has('expiry'))
+    await eventually(world, () => whyNotExpired(world) ?? whyNotQuiet(world.databases));
   // States are computed again in the background after a revision.
   await eventually(world, () => whyOutdated(world.databases));
   const databases = world.databases.map(withDeleted);
@@ -239,6 +243,7 @@ async function checkEnd(run: Run): Promise<void> {
   check(!world.telemetry.counts.has('unexpected_errors_total'), 'a region has met an unexpected error');
   const checks = new HistoryChecks(history, databases[0]!, observer);
   checks.checkCommands();
+  if (swarm.has('erasures')) await checkErasures(run);
   if (swarm.has('queries')) await checkPast(run);
   await run.pages?.checkEnd((whyNot) => eventually(world, whyNot));
   if (observer.isForked || observer.hasLostDecisions) return;
@@ -269,6 +274,23 @@ async function verifyDeeply({ world, random }: Run): Promise<void> {
     } while (after !== undefined);
     return undefined;
   });
+}
+
+function whyNotExpired(world: SimWorld): string | undefined {
+  for (const region of world.regions) {
+    const types = world.anyProcess(region)?.service.types;
+    for (const { entity, value } of world.database(region).memory.entities.values())
+      if (value !== null && types?.get(entity.type)?.expires)
+        return `${entityKey(entity)} has not expired in ${region}`;
+  }
+  return undefined;
+}
+
+async function checkErasures({ world }: Run): Promise<void> {
+  await eventually(world, () => whyNotErased(world.databases));
+  for (const database of world.databases)
+    for (const { entity } of database.entities.values())
+      if (checkErased(database, entity)) world.tally('concurrent change erased');
 }
 
 /** A read of the past equals a replay of the earlier events, whatever has happened to the databases since. */

@@ -35,8 +35,12 @@ const featureShares = {
   // Events are deleted after a few marks.
   retention: 0.4,
   erasures: 0.6,
-  expiry: 0.3,
+  // Entities without a change are deleted after a few marks.
+  expiry: 0.25,
 } as const;
+
+/** Only runs with `retention` have marks. */
+const needMarks: readonly Feature[] = ['erasures', 'expiry'];
 
 /** Few of these share a run: with two regions down, most steps of an operator are refused. */
 const disasterWeights = { restores: 3, forks: 2, destruction: 4, removals: 2 } as const;
@@ -57,6 +61,8 @@ export interface Shape {
   readonly deletesEvents?: boolean;
   /** With `deletesEvents`: the eventual types have `expires`. */
   readonly expires?: boolean;
+  /** With `deletesEvents`: every second type has no `historyDays`, so only erasures delete its events. */
+  readonly keepsSomeEvents?: boolean;
 }
 
 /**
@@ -89,9 +95,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
     .filter((feature) => feature !== 'twin' || !isRestored);
-  // Erasures and expiry need marks. The checks of screens know neither.
-  const hasMarks = drawn.includes('retention') && !drawn.includes('pages');
-  const kept = drawn.filter((feature) => hasMarks || (feature !== 'erasures' && feature !== 'expiry'));
+  const kept = drawn.filter((feature) => drawn.includes('retention') || !needMarks.includes(feature));
   const has = (feature: Feature): boolean => kept.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
   const types = [
@@ -118,6 +122,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     isFirstStart: random.chance(0.2) || has('twin'),
     deletesEvents: has('retention'),
     expires: has('expiry'),
+    keepsSomeEvents: has('erasures'),
     features: kept,
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],
