@@ -373,7 +373,8 @@ export const verifyRequest = z
 export type VerifyRequest = z.output<typeof verifyRequest>;
 export const repairRequest = z
   .strictObject({
-    entity: z.strictObject({ type: typeName, id: entityId }).optional(),
+    // A damaged event may belong to an entity of the service itself.
+    entity: z.strictObject({ type: z.string().max(200), id: entityId }).optional(),
     events: z
       .array(z.string().max(200))
       .max(repairEventsMax)

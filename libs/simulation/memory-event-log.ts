@@ -1,4 +1,3 @@
-import { assert } from '@atoll/core/encoding/assert.js';
 import { compareDots, dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
@@ -42,7 +41,13 @@ import {
   type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';
 import type { OwnedShard } from '@atoll/engine/ports/retention-log.js';
-import type { EntityReplacement, EventRow } from '@atoll/engine/ports/verification.js';
+import {
+  damagedEvent,
+  type EntityReplacement,
+  type EventRow,
+  type EventsOfEntity,
+  type PageSize,
+} from '@atoll/engine/ports/verification.js';
 import { MemoryCopySource } from './memory-copy.js';
 import {
   compareMutations,
@@ -235,14 +240,17 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     limitPerActor = Infinity,
   ): Promise<readonly StoredEvent[]> {
     this.requireCheckedServer();
+    const ofActors = Map.groupBy(this.recordsOf({ entity, shard, above }), ({ actor }) => actor).values();
+    return [...ofActors].flatMap((stream) => stream.slice(0, limitPerActor)).map(read);
+  }
+
+  private recordsOf({ entity, shard, above }: EventsOfEntity): readonly EventRecord[] {
     const { discarded, unapplied } = this.database.shard(shard);
     const counts = (key: string): boolean =>
       !discarded.has(key) && unapplied.get(key)?.reason !== undecidedReason;
-    const records = this.historyOf(entity, shard)
+    return this.historyOf(entity, shard)
       .filter((record) => record.seq > seqOf(above, record.actor) && counts(dotKey(record)))
       .sort(compareDots);
-    const ofActors = Map.groupBy(records, ({ actor }) => actor).values();
-    return [...ofActors].flatMap((stream) => stream.slice(0, limitPerActor)).map(read);
   }
 
   async checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined> {
@@ -392,12 +400,7 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
   }
 
-  async entityRows(
-    type: string,
-    from: string,
-    limit: number,
-    bytesMax: number,
-  ): Promise<readonly EntityRow[]> {
+  async entityRows(type: string, from: string, { limit, bytesMax }: PageSize): Promise<readonly EntityRow[]> {
     const { entities, bases } = this.database;
     const withoutRow = [...bases].flatMap(([key, { entity }]) =>
       entities.has(key) ? [] : [{ entity, shard: 0, state: '', value: null }],
@@ -409,11 +412,23 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
   }
 
+  async hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]> {
+    return entities.map((entity) => this.database.entities.has(entityKey(entity)));
+  }
+
+  async entityEventRows(
+    wanted: readonly EventsOfEntity[],
+    { limit, bytesMax }: PageSize,
+  ): Promise<readonly EventRow[]> {
+    const records = wanted.flatMap((one) => this.recordsOf(one));
+    return firstBytes(records.slice(0, limit), bytesMax, ({ bytes }) => bytes.length).map(toEventRow);
+  }
+
   async eventRows({ shard, actor, from, limit, bytesMax }: EventRange): Promise<readonly EventRow[]> {
     const stream = this.database.shard(shard).events.get(actor) ?? [];
     const start = findSeq(stream, from).at;
     const page = firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length);
-    return page.map(({ seq, entity, bytes, hash }) => ({ seq, entity, bytes, hash }));
+    return page.map(toEventRow);
   }
 
   async restoreEvent({ event, bytes, hash }: StoredEvent): Promise<void> {
@@ -447,8 +462,11 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     return this.database.verificationRecords.get(name);
   }
 
-  async saveVerificationRecord(name: string, text: string): Promise<void> {
-    this.database.verificationRecords.set(name, text);
+  async replaceVerificationRecord(name: string, before: string | undefined, text: string): Promise<boolean> {
+    const { verificationRecords } = this.database;
+    if (verificationRecords.get(name) !== before) return false;
+    verificationRecords.set(name, text);
+    return true;
   }
 
   async discarded(query: {
@@ -628,7 +646,7 @@ function unappliedOf(table: ShardTable): readonly UnappliedRow[] {
 
 function read(record: EventRecord): StoredEvent {
   const event = decodeStoredEvent(utf8.decode(record.bytes));
-  assert(event !== undefined, 'INV-3: a stored event has a place in its stream');
+  if (!event) throw damagedEvent(record.entity);
   const { bytes, hash, proof } = record;
   return { event, bytes, hash, ...(proof && { proof }) };
 }
@@ -659,4 +677,8 @@ function firstBytes<Row>(
     return isFull;
   });
   return end < 0 ? rows : rows.slice(0, end);
+}
+
+function toEventRow({ actor, seq, entity, bytes, hash }: EventRecord): EventRow {
+  return { dot: { actor, seq }, entity, bytes, hash };
 }

@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { connectAtoll } from '@atoll/client';
 import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
 import {
@@ -16,7 +16,8 @@ import {
   type Fault,
   type TestAtoll,
 } from '@atoll/testing';
-import type { apiDeclaration } from './declaration.js';
+import { damages } from '../simulation/verification/damage.js';
+import { apiDeclaration } from './declaration.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
 type Shop = typeof apiDeclaration;
@@ -93,17 +94,33 @@ it('a drill finds that requests for an eventual type are not linearizable while 
   expect(end).toMatchObject({ differences: [], forks: 0 });
 });
 
-it('a drill names the entities that differ between regions', async () => {
-  const steps = { 'eu is cut off': () => atoll.cut('eu') };
-  const load: Plan['load'] = (client) =>
-    client.session().cart.change('apart', { field: 'views', op: 'increment', by: 1 });
-  // Regions that claim to have converged, although they are cut off.
-  const report = await rehearse(
-    { name: 'apart', plan: { perSecond: 20, stepSeconds: 0.3, load, steps, expect: { differences: 0 } } },
-    { ...atoll, converged: () => Promise.resolve() },
-  );
-  expect(report.failures).toEqual(['differences between regions: expected at most 0, measured 1']);
-  expect(report.end?.differences).toEqual(['cart apart']);
+it('a drill names the entities that differ between regions, and those that only a verification finds', async () => {
+  const database = servers.databases.get('eu')!;
+  const { entities, shards } = database;
+  const session = connectAtoll<Shop>({ regions: atoll.regions, nearest: 'us' }).session();
+  for (const id of ['value', 'event'])
+    await session.cart.change(id, { field: 'views', op: 'increment', by: 1 });
+  await atoll.converged();
+  const row = entities.get('cart/value')!;
+  const [event] = shards.flatMap(({ histories }) => histories.get('cart/event') ?? []);
+  const { hash } = event!;
+  onTestFinished(() => {
+    entities.set('cart/value', row);
+    Object.assign(event!, { hash });
+  });
+  const type = apiDeclaration.entityTypes.get('cart')!;
+  damages['state changed'].plant({ database, entity: row.entity, type, field: 'views', earlier: row });
+  Object.assign(event!, { hash: 'damaged' });
+  const { failures, end } = await run({
+    steps: { nothing: async () => undefined },
+    expect: { differences: 0 },
+  });
+  expect(failures).toEqual(['differences between regions: expected at most 0, measured 3']);
+  expect(end?.differences).toEqual([
+    'cart value',
+    'atoll verify: cart event in eu, cause log',
+    'atoll verify: cart value in eu, cause row',
+  ]);
 });
 
 it('a drill prepares data before its load, in all regions, and does not measure that', async () => {

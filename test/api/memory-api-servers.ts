@@ -11,6 +11,10 @@ import { CallAuthenticator, type CallSecrets } from '@atoll/adapters/grpc/peer-a
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import type { PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
 import type { PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
+import type {
+  PostgresEventLog,
+  PostgresEventLogOptions,
+} from '@atoll/adapters/postgres/postgres-event-log.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
 import { FixedLinks } from '@atoll/simulation/links.js';
@@ -58,6 +62,8 @@ export const memoryCallSecrets: CallSecrets = {
 /** Starting takes a second, but much longer on a busy machine. */
 export const apiServerStartMillisMax = 60_000;
 
+type OpenLog = (options: Omit<PostgresEventLogOptions, 'url'>) => Promise<PostgresEventLog>;
+
 export interface MemoryApiServer {
   readonly app: NestFastifyApplication;
   readonly api: RegionApi;
@@ -104,6 +110,7 @@ export class MemoryApiServers {
     private readonly regions: readonly string[],
     private readonly limits: Partial<Limits>,
     private readonly certificates?: TlsCertificates,
+    private readonly openLog?: OpenLog,
   ) {
     this.clusters = new MemoryClusters({ regions, shards, clock: systemClock, links: this.links });
     this.network = new MemoryNetwork({ regions, clock: systemClock, links: this.links });
@@ -121,18 +128,38 @@ export class MemoryApiServers {
     certificates?: TlsCertificates,
   ): Promise<MemoryApiServers> {
     const all = [...new Set([...regions, ...Object.keys(declarations)])];
-    const servers = new MemoryApiServers(all, limits, certificates);
-    for (const region of all) await servers.join(region, tokens, declarations[region] ?? apiDeclaration);
-    await Promise.all([...servers.apiServers.values()].map(({ app }) => app.get<Region>(ENGINE).start()));
-    return servers;
+    return new MemoryApiServers(all, limits, certificates).start(tokens, declarations);
+  }
+
+  /** Regions whose databases are in Postgres. The caller closes the logs. */
+  static onPostgres(
+    declarations: Readonly<Record<string, Atoll>>,
+    openLog: OpenLog,
+  ): Promise<MemoryApiServers> {
+    return new MemoryApiServers(Object.keys(declarations), {}, undefined, openLog).start([], declarations);
+  }
+
+  private async start(
+    tokens: readonly AccessToken[],
+    declarations: Readonly<Record<string, Atoll>>,
+  ): Promise<this> {
+    for (const region of this.regions)
+      await this.join(region, tokens, declarations[region] ?? apiDeclaration);
+    await Promise.all([...this.apiServers.values()].map(({ app }) => app.get<Region>(ENGINE).start()));
+    return this;
   }
 
   /** Starts a region without tokens again, with its database and another declaration. Call `listen` again. */
   async restart(region: string, declaration: Atoll): Promise<void> {
-    await stopServer(this.at(region));
-    for (const peers of this.network.of(region)) peers.crash();
+    await this.stopRegion(region);
     await this.join(region, [], declaration);
     await this.at(region).app.get<Region>(ENGINE).start();
+  }
+
+  async stopRegion(region: string): Promise<void> {
+    await stopServer(this.at(region));
+    for (const peers of this.network.of(region)) peers.crash();
+    this.apiServers.delete(region);
   }
 
   at(region: string): MemoryApiServer {
@@ -230,7 +257,13 @@ export class MemoryApiServers {
         {
           provide: ENGINE_PORTS,
           inject: [TELEMETRY],
-          useFactory: (telemetry: PrometheusTelemetry) => this.portsOf(region, config.address, telemetry),
+          useFactory: async (telemetry: PrometheusTelemetry): Promise<GuardedPorts> => {
+            const log = await this.openLog?.({ region, shards, types });
+            return {
+              ...this.portsOf(region, config.address, telemetry),
+              ...(log && { log, database: log.database }),
+            };
+          },
         },
         { provide: ENGINE_CONFIG, useValue: config },
         { provide: PEER_SERVICE, inject: [ENGINE], useFactory: peerServiceOf },

@@ -10,7 +10,7 @@ import { z } from 'zod';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
 import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
-import { awaitConvergence, createRegionClient, joinRegion, removeRegion } from '@atoll/client/admin';
+import { awaitConvergence, createRegionClient, joinRegion, removeRegion, verify } from '@atoll/client/admin';
 import { tourDeclaration } from '@atoll/demo/programs.js';
 import { addWinsSet, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
@@ -674,6 +674,15 @@ describe('Regions', () => {
     await regions.stack.link('eu', 'us').heal();
     await page.getByRole('heading', { name: 'All regions are healthy' }).waitFor();
     expect(browser.errors).toEqual([]);
+  });
+
+  it('shows the last verification', async () => {
+    await page.goto(`${server.url}/regions`);
+    await page.getByText('No verification has ended yet').waitFor();
+    const [first] = regions.clients;
+    await expect.poll(async () => (await verify(first!, { deep: true })).outcome).toBe('equal');
+    await page.getByText(`Equal. ${first!.region} has replayed`).waitFor();
+    expect(await violations(page)).toEqual([]);
   });
 
   it('shows the links that the visitor has cut before', async () => {

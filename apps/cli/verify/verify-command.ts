@@ -64,15 +64,8 @@ export function addVerifyCommand(program: Command, invocation: Invocation): void
         if (!flags.repair && (flags.apply || flags.from !== undefined))
           throw usage('--apply and --from need --repair');
         const regions = await connectRegions(flags);
-        const region = chooseRegion(regions, flags.region);
-        const compare = (): Promise<VerificationResult> => {
-          let entities = 0;
-          return withProgress(
-            output,
-            () => `${entities} entities compared`,
-            () => verify(region, { type, id, deep: flags.deep === true }, (count) => (entities = count)),
-          );
-        };
+        const asked = flags.region === undefined ? regions : [chooseRegion(regions, flags.region)];
+        const compare = () => verifyInFirst(asked, { type, id, deep: flags.deep === true }, output);
         const found = await compare();
         const repairs: Repaired[] = [];
         for (const finding of flags.repair ? found.findings : []) {
@@ -91,6 +84,30 @@ export function addVerifyCommand(program: Command, invocation: Invocation): void
         return exitCodeOfOutcome[result.outcome];
       }),
     );
+}
+
+/** Asks the first region that serves. It reports the ones before as not compared, if they are down. */
+async function verifyInFirst(
+  regions: readonly RegionClient[],
+  request: Parameters<typeof verify>[1],
+  output: Output,
+): Promise<VerificationResult> {
+  const region = chooseRegion(regions, undefined);
+  let entities = 0;
+  try {
+    return await withProgress(
+      output,
+      () => `${entities} entities compared`,
+      () => verify(region, request, (count) => (entities = count)),
+    );
+  } catch (error) {
+    const isDown =
+      error instanceof NoResponse ||
+      (error instanceof RequestRefused && (error.retryable || error.code === 'database_replaced'));
+    if (!isDown || regions.length === 1) throw error;
+    output.warn(`${region.region} cannot verify: ${error.message}`);
+    return verifyInFirst(regions.slice(1), request, output);
+  }
 }
 
 /** Each region repairs itself, and only for its own operator. One that cannot does not keep the others from it. */

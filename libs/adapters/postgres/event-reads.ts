@@ -1,4 +1,3 @@
-import { assert } from '@atoll/core/encoding/assert.js';
 import { compareDots } from '@atoll/core/clocks/dot.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
@@ -9,6 +8,7 @@ import {
   type ArrivedEvent,
   type EventRange,
 } from '@atoll/engine/ports/event-log.js';
+import { damagedEvent } from '@atoll/engine/ports/verification.js';
 import { writeInt8Array, writeTextArray } from './protocol/binary-array.js';
 import type { Connections } from './connections.js';
 import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js';
@@ -16,9 +16,9 @@ import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js
 /** The bytes of an event are canonical JSON in UTF-8. As a binary column they arrive as text. */
 const eventColumns = `event.bytes, encode(event.hash, 'hex')`;
 const eventBinaryColumns = [true, false];
-function readEvent([text, hash]: Row): StoredEvent {
+function readEvent([text, hash]: Row, entity?: EntityRef): StoredEvent {
   const event = decodeStoredEvent(text as string);
-  assert(event !== undefined, 'INV-3: a stored event has a place in its stream');
+  if (!event) throw damagedEvent(entity);
   return { event, bytes: Buffer.from(text as string), hash: hash as string };
 }
 
@@ -47,7 +47,7 @@ export const isNotDiscarded = `not exists (
         select from atoll.discarded_event as discarded
         where discarded.shard = event.shard and discarded.actor = event.actor and discarded.seq = event.seq offset 0)`;
 
-const isNotUndecided = `not exists (
+export const isNotUndecided = `not exists (
         select from atoll.unapplied_event as unapplied
         where unapplied.shard = event.shard and unapplied.actor = event.actor and unapplied.seq = event.seq
           and unapplied.reason = '${undecidedReason}' offset 0)`;
@@ -85,7 +85,7 @@ export async function entityEvents(
     (to) => writeInt8Array(to, [...above.values()]),
     (to) => to.int64(limitPerActor),
   ]);
-  return rows.map(readEvent).sort((a, b) => compareDots(a.event.dot, b.event.dot));
+  return rows.map((row) => readEvent(row, entity)).sort((a, b) => compareDots(a.event.dot, b.event.dot));
 }
 
 const readEntityHistory: Statement = {
@@ -123,7 +123,7 @@ export async function entityHistory(
     (to) => writeTextArray(to, [...above.keys()]),
     (to) => writeInt8Array(to, [...above.values()]),
   ]);
-  return rows.map((row) => ({ ...readEvent(row), arrival: Number(row[2]) }));
+  return rows.map((row) => ({ ...readEvent(row, entity), arrival: Number(row[2]) }));
 }
 
 function parametersOfEntity({ type, id }: EntityRef, shard: number): readonly ParameterWriter[] {
@@ -155,7 +155,7 @@ const readRange = rangeStatement('atoll_range', eventColumns, eventBinaryColumns
 const readRangeBytes = rangeStatement('atoll_range_bytes', eventBytesColumns, eventBytesBinaryColumns);
 
 export async function range(connections: Connections, of: EventRange): Promise<readonly StoredEvent[]> {
-  return (await connections.runBinary(readRange, parametersOfRange(of))).map(readEvent);
+  return (await connections.runBinary(readRange, parametersOfRange(of))).map((row) => readEvent(row));
 }
 
 export async function rangeBytes(connections: Connections, of: EventRange): Promise<readonly EventBytes[]> {

@@ -1,5 +1,6 @@
 import pg from 'pg';
 import { InvariantViolation } from '@atoll/core/encoding/assert.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import {
   CommitRefused,
   CommitTimedOut,
@@ -84,8 +85,9 @@ export function readError(error: unknown): Error {
 
 /** The error of the port for all other calls. */
 export function unavailable(error: unknown): Error {
-  if (error instanceof LogUnavailable || error instanceof DatabaseRefused || isProgrammerError(error))
+  if (error instanceof LogUnavailable || error instanceof DatabaseRefused || error instanceof OperatingError)
     return error;
+  if (isProgrammerError(error)) return error;
   return new LogUnavailable(`Postgres is not available: ${messageOf(error)}`, { cause: error });
 }
 

@@ -405,12 +405,16 @@ export class PostgresEventLog implements EventLog {
 
   readonly entityRows: EventLog['entityRows'] = (...args) =>
     mapErrors(verificationRows.entityRows(this.pools.reads, ...args));
+  readonly hasRows: EventLog['hasRows'] = (...args) =>
+    mapErrors(verificationRows.hasRows(this.pools.reads, ...args));
+  readonly entityEventRows: EventLog['entityEventRows'] = (...args) =>
+    mapErrors(verificationRows.entityEventRows(this.pools.reads, ...args));
   readonly eventRows: EventLog['eventRows'] = (...args) =>
     mapErrors(verificationRows.eventRows(this.pools.reads, ...args));
   readonly verificationRecord: EventLog['verificationRecord'] = (...args) =>
     mapErrors(verificationRows.record(this.pools.reads, ...args));
-  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) =>
-    mapErrors(verificationRows.saveRecord(this.pools.reads, ...args));
+  readonly replaceVerificationRecord: EventLog['replaceVerificationRecord'] = (...args) =>
+    mapErrors(verificationRows.replaceRecord(this.pools.reads, ...args));
   readonly restoreEvent: EventLog['restoreEvent'] = (...args) =>
     mapErrors(repairs.restoreEvent(this.pools.reads, ...args));
   readonly replaceEntity: EventLog['replaceEntity'] = (...args) =>

@@ -4,6 +4,7 @@ import type {
   VerificationResponse,
 } from '@atoll/api/admin-responses.js';
 import { repairEventsMax } from '@atoll/api/limits.js';
+import { NoResponse, RequestRefused } from '../errors.js';
 import type { AdminClient } from './operations.js';
 
 /** An entity that is wrong in one region. `events`: those that are missing or damaged there. */
@@ -23,6 +24,8 @@ export interface VerificationResult {
 }
 
 const skippedMax = 100;
+const attemptsMax = 10;
+const attemptPauseMillis = 1_000;
 /** The longest wait that a region accepts. */
 const maxWaitMillis = 30_000;
 
@@ -41,11 +44,7 @@ export async function verify(
   let entities = 0;
   let after: string | undefined;
   do {
-    const step: VerificationResponse = await region.post(
-      '/v1/admin/verify',
-      { ...request, after },
-      { maxWaitMillis },
-    );
+    const step = await takeStep(region, { ...request, after });
     for (const { event, ...finding } of step.findings) {
       const key = `${finding.region} ${finding.type}/${finding.id ?? event}`;
       const events = [...(findings.get(key)?.events ?? []), ...(event === null ? [] : [event])];
@@ -60,13 +59,29 @@ export async function verify(
   return { outcome, entities, findings: [...findings.values()], skipped: [...skipped] };
 }
 
+/** Repeats each step but the first: the restart of a process must not cost a long verification. */
+async function takeStep(
+  region: AdminClient,
+  request: { readonly after: string | undefined },
+): Promise<VerificationResponse> {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await region.post<VerificationResponse>('/v1/admin/verify', request, { maxWaitMillis });
+    } catch (error) {
+      const mayPass = error instanceof NoResponse || (error instanceof RequestRefused && error.retryable);
+      if (!mayPass || request.after === undefined || attempt === attemptsMax) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, attemptPauseMillis));
+  }
+}
+
 /** Repairs a finding. `region` must be the one that it names. */
 export function repair(
   region: AdminClient,
   { type, id, events }: Pick<VerificationFinding, 'type' | 'id' | 'events'>,
   options: { readonly from?: string | undefined; readonly dryRun: boolean },
 ): Promise<RepairOutcome> {
-  const entity = type === null || id === null ? undefined : { type, id };
+  const entity = type && id ? { type, id } : undefined;
   return region.post('/v1/admin/repair', { entity, events, ...options }, { maxWaitMillis });
 }
 

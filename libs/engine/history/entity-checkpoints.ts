@@ -343,7 +343,8 @@ export class EntityCheckpoints implements Checkpoints {
     const type = types.get(entity.type);
     // A type that was moved has eventual events, whatever it declares.
     const wasMoved = this.parts.workQueue.stateOf(shard)?.strong.moves.has(entity.type) === true;
-    if (!type || (type.consistency === 'strong' && !wasMoved)) return undefined;
+    const isShort = target.current.events <= limits.replayEventsMax;
+    if (!type || (type.consistency === 'strong' && !wasMoved && isShort)) return undefined;
     const pageSize = eventsAtOnce(
       type,
       { state: target.current, events: target.pending },

@@ -26,24 +26,28 @@ import {
   type ReadEvents,
 } from './entity-events.js';
 
+interface ReplayOptions {
+  /** False: it reads all events above the base. */
+  readonly usesCheckpoint?: boolean;
+  /** In place of the stored base and the stored events. */
+  readonly base?: Base;
+  readonly read?: ReadEvents;
+}
+
 /**
  * The state of an entity after some of its events, as a region computes it that has only these. Starts from its base.
  *
  * @param upTo applied events. One whose causes are missing is left out: a wrong clock can give it an earlier timestamp than theirs
- * @param usesCheckpoint false: it reads all events above the base
- * @param base in place of the stored one
  * @throws OperatingError history_deleted, deadline_exceeded, too_large, entity_quarantined; EventsMissing; LogUnavailable
  */
 export function replayEntity(
   context: RegionContext,
   logged: LoggedEntity,
   upTo: VersionVector,
-  { usesCheckpoint, base: given }: { readonly usesCheckpoint: boolean; readonly base?: Base } = {
-    usesCheckpoint: true,
-  },
+  { usesCheckpoint = true, base: given, read: readStored = eventsOf(context, logged) }: ReplayOptions = {},
 ): Promise<EntityState> {
   const { type, entity, present } = logged;
-  const readStored = eventsOf(context, logged);
+
   const read: ReadEvents = async (above, limit) => {
     const stored = await readStored(above, limit);
     const events = stored.filter((event) => includes(upTo, event.dot) && covers(upTo, event.context));

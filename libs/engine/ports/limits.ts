@@ -96,6 +96,8 @@ const fixedLimits = {
   checkpointEvents: 512,
   /** Events from which a batch rebuilds an entity. With more, the rebuild is prepared outside of batches. */
   rebuildEventsMax: 1_500,
+  /** Events that a deep verification replays for one entity. With more it begins at the checkpoint, which strong types then get too. */
+  replayEventsMax: 10_000,
   /** One event. Must be below the record limit of Kafka, with room for the envelope (PROTOCOL §2). */
   eventBytesMax: 3 * mebibyte,
   /**

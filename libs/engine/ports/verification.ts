@@ -1,5 +1,7 @@
-import type { Actor } from '@atoll/core/clocks/dot.js';
-import type { EntityRef, StoredEvent } from '@atoll/core/events/event.js';
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import type { EntityRow } from './entity-row.js';
 
 /** Why an entity is wrong in a region. docs/runbooks/atoll-regions-differ.md explains each. */
@@ -72,12 +74,31 @@ export interface RepairResult {
   readonly reason: string | undefined;
 }
 
+/** For a read of the log that meets bytes which are no event. It must not stop the process, which has to repair them. */
+export function damagedEvent(entity?: EntityRef): OperatingError {
+  const of = entity ? ` of ${entityKey(entity)}` : '';
+  return new OperatingError('internal', `a stored event${of} cannot be decoded; run atoll verify --deep`);
+}
+
 /** A row of the log, which may be damaged. */
 export interface EventRow {
-  readonly seq: number;
+  readonly dot: Dot;
   readonly entity: EntityRef;
   readonly bytes: Uint8Array;
   readonly hash: string;
+}
+
+/** A page ends at `limit` rows, or with the row that reaches `bytesMax` together with those before it. */
+export interface PageSize {
+  readonly limit: number;
+  readonly bytesMax: number;
+}
+
+/** The events of an entity that a vector does not include. */
+export interface EventsOfEntity {
+  readonly entity: EntityRef;
+  readonly shard: number;
+  readonly above: VersionVector;
 }
 
 export interface EntityReplacement {
@@ -94,19 +115,16 @@ export interface EntityReplacement {
 
 /** The part of `EventLog` that verification and repair need. Nothing is decoded. Methods throw `LogUnavailable`. */
 export interface VerificationLog {
-  /**
-   * The rows of a type in id order, from the id `from` on. An entity that has a base and no row has an empty state. Ends at `limit`
-   * rows, or when their states have `bytesMax` bytes.
-   */
-  entityRows(type: string, from: string, limit: number, bytesMax: number): Promise<readonly EntityRow[]>;
-  /** The next `limit` stored events of a stream, also after a gap. Ends when they have `bytesMax` bytes. */
-  eventRows(range: {
-    readonly shard: number;
-    readonly actor: Actor;
-    readonly from: number;
-    readonly limit: number;
-    readonly bytesMax: number;
-  }): Promise<readonly EventRow[]>;
+  /** The rows of a type in id order, from the id `from` on. An entity that has a base and no row has an empty state. */
+  entityRows(type: string, from: string, size: PageSize): Promise<readonly EntityRow[]>;
+  /** In the order of the entities. */
+  hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]>;
+  /** The next stored events of a stream, also after a gap. */
+  eventRows(
+    range: { readonly shard: number; readonly actor: Actor; readonly from: number } & PageSize,
+  ): Promise<readonly EventRow[]>;
+  /** The events that `EventLog.entityEvents` reads, of different entities. A full page has the first ones of some entities and actors. */
+  entityEventRows(wanted: readonly EventsOfEntity[], size: PageSize): Promise<readonly EventRow[]>;
   /** Stores an event below the cursor of its stream, in place of a damaged or missing one. */
   restoreEvent(stored: StoredEvent): Promise<void>;
   /**
@@ -116,5 +134,10 @@ export interface VerificationLog {
    */
   replaceEntity(replacement: EntityReplacement): Promise<boolean>;
   verificationRecord(name: 'results' | 'background'): Promise<string | undefined>;
-  saveVerificationRecord(name: 'results' | 'background', text: string): Promise<void>;
+  /** @returns false if the record is not `before`. It stays then */
+  replaceVerificationRecord(
+    name: 'results' | 'background',
+    before: string | undefined,
+    text: string,
+  ): Promise<boolean>;
 }

@@ -21,6 +21,8 @@ import { actor, entityFields } from './command-codec.js';
 export const rangeEntitiesMax = 8_192;
 /** Entities that one request examines, and suspects in one response about the log. */
 export const suspectsMax = 16;
+/** Events of one entity that are compared with those of other regions, because no chain of hashes confirms them. */
+export const unprovenMax = 8;
 const actorsMax = 10_000;
 
 /** A version vector for each shard. It is sent for each range, so it names each actor once. */
@@ -78,8 +80,8 @@ export const verificationResponses = {
     to: optional(idBound),
   },
   /**
-   * In the order of the request. `replay` is absent if the region cannot replay the entity, and `problem` then says why. `absent`: an
-   * event that the entity names, and that retention may have deleted.
+   * The first entities of the request. `replay` is absent if the region cannot replay the entity, and `problem` then says why.
+   * `mayPass`: perhaps not at a later cut. `unproven`: events of the entity that no chain of hashes confirms.
    */
   examined: {
     entities: list(
@@ -87,7 +89,8 @@ export const verificationResponses = {
         replay: optional(digest),
         cause: optional(oneOf(...causes)),
         problem: optional(text(500)),
-        absent: optional(logPlace),
+        mayPass: optional(flag),
+        unproven: optional(list(object({ place: logPlace, hash: optional(digest) }), unprovenMax)),
       }),
       suspectsMax,
     ),
@@ -97,7 +100,7 @@ export const verificationResponses = {
   /** `withoutRow`: entities with an applied event and no row. A missing event has no `entity`. */
   chain: {
     damaged: list(object({ place: logPlace, entity: optional(object(entityFields)) }), suspectsMax),
-    withoutRow: list(object(entityFields), rangeEntitiesMax),
+    withoutRow: list(object(entityFields), suspectsMax),
     next: optional(logPlace),
   },
 };

@@ -167,8 +167,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const typeAdmin = new TypeAdmin(context, { router });
   const escrowAdmin = new EscrowAdmin(context, { router, peerTracker });
   const removalAdmin = new RemovalAdmin(context, { router, peerTracker });
-  const repair = (request: RepairRequest) =>
-    Repair.run(context, { router, requests, serve: verification.serve }, request);
+  const repair = (request: RepairRequest) => Repair.run(context, { ...verification.asking, router }, request);
   const operations = new OperationsReader(context, {
     workQueue,
     requests,

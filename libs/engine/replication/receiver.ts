@@ -186,6 +186,16 @@ export class Receiver {
     for (const actor of state.cursors.keys()) this.creatorsOf(actor).add(actor);
   }
 
+  /** Continues the streams that have stopped at an event which a batch refused. The events that were dropped since are fetched. */
+  resumeRefused({ shard, cursors, stoppedStreams }: ShardState): void {
+    for (const [actor, { reason }] of stoppedStreams) {
+      if (reason !== 'refused') continue;
+      stoppedStreams.delete(actor);
+      this.heads.get(shard)?.set(actor, cursors.get(actor) ?? { stored: 0, hash: '' });
+      this.groups.dropShard(shard);
+    }
+  }
+
   /** Events of databases that do not count any more are only fetched from now on, from regions that store them. */
   actorsChanged(shard: number, actors: ShardActors): void {
     const before = this.actors.get(shard);

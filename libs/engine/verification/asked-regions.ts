@@ -7,6 +7,7 @@ import { PeerUnavailable } from '../ports/peers.js';
 import type { Request, Response } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { verificationRequests } from '../protocol/verification-messages.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { LogPlace } from './check-chain.js';
@@ -17,11 +18,14 @@ type ResponseOf<Kind> = Extract<Response, { readonly kind: Kind }>;
 
 export interface AskedRegionsParts {
   readonly requests: PeerRequests;
+  readonly peerTracker: Pick<PeerTracker, 'silentMillis'>;
   /** The response of this region. @throws OperatingError */
   readonly serve: (request: VerificationMessage) => Promise<Response>;
 }
 
-const cursorsMillisMax = 3_000;
+/** A region without heartbeats for so long is not asked: each step would wait for it. */
+const silentMillisMax = 10_000;
+const cursorsMillisMax = 5_000;
 const responseMillisMax = 20_000;
 
 /** The regions that take part in one step of a verification, or in one repair. One that fails a request is not asked again. */
@@ -29,7 +33,7 @@ export class AskedRegions {
   /** Why regions were left out. */
   readonly failures: string[] = [];
   /** By shard: what all responding regions have applied. The state of an entity at a cut never changes. */
-  cut: readonly VersionVector[] = [];
+  private cut: readonly VersionVector[] = [];
   private responding: readonly string[];
 
   /** @param all sorted, with this region and without removed ones */
@@ -41,30 +45,28 @@ export class AskedRegions {
     this.responding = all;
   }
 
-  /** Takes a new cut. @throws LogUnavailable */
-  static async now(context: RegionContext, parts: AskedRegionsParts): Promise<AskedRegions> {
+  /** @throws LogUnavailable */
+  static async open(context: RegionContext, parts: AskedRegionsParts): Promise<AskedRegions> {
     const owners = await context.log.owners();
     const isRemoved = (region: string): boolean =>
       region !== context.identity.region &&
       owners.every(({ actors }) => actors.removed.get(region)?.isComplete);
-    const regions = new AskedRegions(
-      context,
-      parts,
-      context.allRegions.filter((one) => !isRemoved(one)).sort(),
-    );
-    const cuts = [...(await regions.ask({ kind: 'applied' }, 'applied')).values()];
-    regions.cut = owners.map((_owner, shard) => {
+    return new AskedRegions(context, parts, context.allRegions.filter((one) => !isRemoved(one)).sort());
+  }
+
+  async takeCut(): Promise<void> {
+    const cuts = [...(await this.ask({ kind: 'applied' }, 'applied')).values()];
+    this.cut = Array.from({ length: this.context.identity.shards }, (_, shard) => {
       const [first = emptyVector, ...others] = cuts.map(({ cut }) => cut[shard] ?? emptyVector);
       return others.reduce(intersection, first);
     });
-    return regions;
   }
 
   get others(): readonly string[] {
     return this.all.filter((region) => region !== this.context.identity.region);
   }
 
-  /** The fields that all requests about entities have. */
+  /** The fields that all requests about entities have, with the last cut. */
   about(type: EntityType) {
     return { type: type.name, rules: rulesOf(this.context, type), cut: this.cut };
   }
@@ -75,11 +77,13 @@ export class AskedRegions {
     kind: Kind,
     regions = this.all,
   ): Promise<ReadonlyMap<string, ResponseOf<Kind>>> {
-    const { requests, serve } = this.parts;
+    const { requests, serve, peerTracker } = this.parts;
     const millisMax = request.kind === 'applied' ? cursorsMillisMax : responseMillisMax;
     const askOne = async (region: string): Promise<[string, ResponseOf<Kind>][]> => {
       try {
         const isOwn = region === this.context.identity.region;
+        if (!isOwn && peerTracker.silentMillis(region) > silentMillisMax)
+          throw new PeerUnavailable(`${region} is silent`);
         const response = await (isOwn ? serve(request) : requests.one(region, request, { kind, millisMax }));
         return [[region, response as ResponseOf<Kind>]];
       } catch (error) {

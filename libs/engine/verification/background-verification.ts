@@ -75,7 +75,8 @@ export class BackgroundVerification implements Runnable {
     const { runs, workQueue, lifecycle } = this.parts;
     if (timing.verifyMillis === 0 || !workQueue.stateOf(0) || lifecycle.refusal) return false;
     // The token of the next step, or the time at which the last run has ended.
-    const stored = (await log.verificationRecord('background')) ?? '0';
+    const record = await log.verificationRecord('background');
+    const stored = record ?? '0';
     const endedMillis = Number(stored);
     const isClean =
       results.last?.isComplete === true && Object.values(results.differences).every((count) => count === 0);
@@ -86,7 +87,7 @@ export class BackgroundVerification implements Runnable {
       .step({ isDeep: true, after })
       .catch(async (error: unknown) => {
         // The keys or the release have changed, or the database is a copy.
-        if (error instanceof OperatingError) await log.saveVerificationRecord('background', '0');
+        if (error instanceof OperatingError) await log.replaceVerificationRecord('background', record, '0');
         throw error;
       });
     if (skipped.length === 0) this.skipsSinceMillis = undefined;
@@ -98,7 +99,7 @@ export class BackgroundVerification implements Runnable {
     }
     for (const finding of findings)
       telemetry.log('error', 'the verification has found a difference', { ...finding });
-    await log.saveVerificationRecord('background', next ?? String(Math.round(clock.wallMillis())));
+    await log.replaceVerificationRecord('background', record, next ?? String(Math.round(clock.wallMillis())));
     return next !== undefined;
   }
 }

@@ -27,7 +27,7 @@ export function buildVerification(
     owned: { workQueue },
     memory: { cache },
     history: { checkpoints },
-    replication: { stable },
+    replication: { stable, peerTracker, receiver },
     lifecycle,
     requests,
   }: {
@@ -51,7 +51,7 @@ export function buildVerification(
       inProgress -= 1;
     }
   };
-  const rebuilds = new EntityRebuilds(context, { workQueue, cache, checkpoints, stable });
+  const rebuilds = new EntityRebuilds(context, { workQueue, receiver, cache, checkpoints, stable });
   const handlers = {
     applied: { serve },
     chain: { serve },
@@ -69,10 +69,11 @@ export function buildVerification(
       },
     },
   } satisfies RequestHandlers;
-  const runs = new VerificationRuns(context, { requests, serve });
+  const asking = { requests, serve, peerTracker };
+  const runs = new VerificationRuns(context, asking);
   return {
     handlers,
-    serve,
+    asking,
     runs,
     runnable: new BackgroundVerification(context, { runs, workQueue, lifecycle }),
   };
@@ -91,13 +92,17 @@ async function respond(context: RegionContext, request: VerificationMessage): Pr
       return checkChain(context, request.from);
     case 'digests':
       return (await EntityChecks.at(context, request)).digests(request);
-    case 'examine':
-      return (await EntityChecks.at(context, request)).examine(request.ids);
+    case 'examine': {
+      const response = await (await EntityChecks.at(context, request)).examine(request.ids);
+      // The database may have been restored meanwhile.
+      await EntityChecks.at(context, request);
+      return response;
+    }
     case 'logged': {
       const { shard, actor, seq } = request.place;
       if (shard >= identity.shards) throw new OperatingError('invalid_request', `there is no shard ${shard}`);
       const [row] = await log.eventRows({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
-      return stored(row?.seq === seq ? hashing.fromUtf8(row.bytes) : undefined);
+      return stored(row?.dot.seq === seq ? hashing.fromUtf8(row.bytes) : undefined);
     }
     case 'base':
       return stored((await log.bases([{ type: request.type, id: request.id }], Infinity))[0]);

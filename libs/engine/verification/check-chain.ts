@@ -1,10 +1,10 @@
 import { sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import { decodeStoredEvent, unreadableType } from '@atoll/core/events/event-codec.js';
-import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { CursorRow } from '../ports/event-log.js';
 import { lastDeletedVector } from '../ports/retention-log.js';
-import type { EventRow } from '../ports/verification.js';
+import type { EventRow, PageSize } from '../ports/verification.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -12,19 +12,21 @@ import type { RegionContext } from '../runtime/region-context.js';
 export type LogPlace = Extract<Request, { readonly kind: 'chain' }>['from'];
 type ChainResponse = Extract<Response, { readonly kind: 'chain' }>;
 
-/** At least three of the largest events fit. */
-const pageBytesMax = 8 * 1024 * 1024;
-const pageEvents = 1_024;
-/** Events that one response covers, give or take a page. */
-const responseEvents = 4_096;
+/** Events of one statement. At least three of the largest ones fit. */
+export const eventPage: PageSize = { limit: 1_024, bytesMax: 8 * 1024 * 1024 };
+/** A region responds after this time with what it has checked, and with the work in progress. */
+export const workMillisMax = 3_000;
 /** The last events of a page only confirm those before them, and are checked with the next page. */
 const overlap = 2;
 
 export interface CheckedEvent {
   readonly dot: Dot;
-  /** `undefined` if the event is missing. */
-  readonly entity: EntityRef | undefined;
+  /** Of its row. Absent if the event is missing. */
+  readonly entity?: EntityRef;
+  readonly hash?: string;
   readonly isIntact: boolean;
+  /** It is intact, and had seen no other event of its entity. */
+  readonly isFirst: boolean;
   /** The hash that its intact successor or the cursor names. */
   readonly namedHash: string | undefined;
 }
@@ -36,9 +38,25 @@ export interface CheckedPage {
   readonly next: number;
 }
 
+/** Whether a statement has ended at one of its limits. */
+export function isFullPage(rows: readonly EventRow[], { limit, bytesMax }: PageSize): boolean {
+  return rows.length === limit || rows.reduce((sum, { bytes }) => sum + bytes.length, 0) >= bytesMax;
+}
+
+/** @returns `undefined` if the bytes do not fit the other columns of the row */
+export function eventOfRow({ hashing }: RegionContext, row: EventRow, shard: number): Event | undefined {
+  if (hashing.sha256Hex(row.bytes) !== row.hash) return undefined;
+  const event = decodeStoredEvent(hashing.fromUtf8(row.bytes) ?? '');
+  if (event?.shard !== shard || !sameDot(event.dot, row.dot)) return undefined;
+  // An earlier release may have stored an event that only this one can read.
+  return row.entity.type === unreadableType || entityKey(row.entity) === entityKey(event.entity)
+    ? event
+    : undefined;
+}
+
 /**
- * Checks the next events of a stream. An event is intact if its bytes have its hash, its place and its entity, and if no intact
- * successor and no cursor names another hash.
+ * Checks the next events of a stream. An event is intact if its bytes fit its row, and if no intact successor and no cursor names
+ * another hash.
  *
  * @param cursor read before the call
  * @throws LogUnavailable
@@ -48,54 +66,54 @@ export async function checkStream(
   { shard, cursor, from, limit }: { shard: number; cursor: CursorRow; from: number; limit: number },
 ): Promise<CheckedPage> {
   const { actor, stored } = cursor;
-  const page = await context.log.eventRows({
-    shard,
-    actor,
-    from,
-    limit: limit + overlap,
-    bytesMax: pageBytesMax,
-  });
-  // After the events: it then covers every deletion that the page shows.
-  const lastDeleted = seqOf(lastDeletedVector(await context.log.lastDeleted(shard)), actor);
-  const rows = page.filter(({ seq }) => seq <= stored);
-  const isFull =
-    page.length === limit + overlap || page.reduce((sum, { bytes }) => sum + bytes.length, 0) >= pageBytesMax;
-  const isEnd = !isFull || (page.at(-1)?.seq ?? 0) >= stored;
+  const size = { ...eventPage, limit: limit + overlap };
+  const page = await context.log.eventRows({ shard, actor, from, ...size });
+  const rows = page.filter(({ dot }) => dot.seq <= stored);
+  const isEnd = !isFullPage(page, size) || (page.at(-1)?.dot.seq ?? 0) >= stored;
+  const last = isEnd ? stored : (rows.at(-1 - overlap)?.dot.seq ?? from);
   const named = new Map([[stored, cursor.hash]]);
-  const present = new Map<number, Pick<CheckedEvent, 'entity' | 'isIntact'>>();
+  const present = new Map<number, CheckedEvent>();
   for (const row of rows.toReversed()) {
-    const prev = previousHashOf(context, row, { shard, actor, seq: row.seq });
-    const isIntact = prev !== undefined && (named.get(row.seq) ?? row.hash) === row.hash;
-    if (isIntact) named.set(row.seq - 1, prev);
-    present.set(row.seq, { entity: row.entity, isIntact });
+    const { dot, entity, hash } = row;
+    const namedHash = named.get(dot.seq);
+    const event = (namedHash ?? hash) === hash ? eventOfRow(context, row, shard) : undefined;
+    if (event) named.set(dot.seq - 1, event.prev);
+    present.set(dot.seq, {
+      dot,
+      entity,
+      hash,
+      isIntact: event !== undefined,
+      isFirst: event?.context.size === 0,
+      namedHash,
+    });
   }
-  const last = isEnd ? stored : (rows.at(-1 - overlap)?.seq ?? from);
   const events: CheckedEvent[] = [];
+  let lastDeleted: number | undefined;
   let seq = from;
   for (; seq <= last && events.length < limit; seq += 1) {
-    const { entity, isIntact = false } = present.get(seq) ?? {};
-    if (entity || seq > lastDeleted)
-      events.push({ dot: { actor, seq }, entity, isIntact, namedHash: named.get(seq) });
-    else seq = Math.min(lastDeleted, (rows.find((row) => row.seq > seq)?.seq ?? Infinity) - 1);
+    const found = present.get(seq);
+    if (found) {
+      events.push(found);
+      continue;
+    }
+    // Read after the events: it then covers every deletion that the page shows.
+    lastDeleted ??= seqOf(lastDeletedVector(await context.log.lastDeleted(shard)), actor);
+    if (seq > lastDeleted)
+      events.push({
+        dot: { actor, seq },
+        isIntact: false,
+        isFirst: false,
+        namedHash: named.get(seq),
+      });
+    else seq = Math.min(lastDeleted, (rows.find(({ dot }) => dot.seq > seq)?.dot.seq ?? Infinity) - 1);
   }
   return { events, next: seq };
 }
 
-/** @returns `undefined` if the bytes do not fit the other columns of the row */
-function previousHashOf({ hashing }: RegionContext, row: EventRow, place: LogPlace): string | undefined {
-  if (hashing.sha256Hex(row.bytes) !== row.hash) return undefined;
-  const event = decodeStoredEvent(hashing.fromUtf8(row.bytes) ?? '');
-  if (event?.shard !== place.shard || !sameDot(event.dot, place)) return undefined;
-  // An earlier release may have stored an event that only this one can read.
-  const isOfEntity = row.entity.type === unreadableType || entityKey(row.entity) === entityKey(event.entity);
-  return isOfEntity ? event.prev : undefined;
-}
-
-const stateBytesAtOnce = 1024 * 1024;
-
 /** Checks the next part of the log of this region: by shard, actor and sequence number. @throws LogUnavailable */
 export async function checkChain(context: RegionContext, start: LogPlace): Promise<ChainResponse> {
-  const { log, userTypes } = context;
+  const { log, clock, userTypes } = context;
+  const endMillis = clock.monotonicMillis() + workMillisMax;
   const streams = [...(await log.cursors())]
     .flatMap(([shard, cursors]) => cursors.map((cursor) => ({ shard, cursor })))
     .filter(
@@ -103,36 +121,34 @@ export async function checkChain(context: RegionContext, start: LogPlace): Promi
     )
     .sort((a, b) => a.shard - b.shard || (a.cursor.actor < b.cursor.actor ? -1 : 1));
   const damaged: ChainResponse['damaged'][number][] = [];
-  const withoutRow = new Map<string, EntityRef>();
+  const withoutRow: EntityRef[] = [];
   const respond = (next?: LogPlace): ChainResponse => ({
     kind: 'chain',
     damaged,
-    withoutRow: [...withoutRow.values()],
+    withoutRow,
     ...(next && { next }),
   });
-  let count = 0;
+  let hasBegun = false;
   for (const { shard, cursor } of streams) {
     const { actor } = cursor;
     let from = shard === start.shard && actor === start.actor ? Math.max(1, start.seq) : 1;
     while (from <= cursor.stored) {
-      if (count >= responseEvents) return respond({ shard, actor, seq: from });
-      const { events, next } = await checkStream(context, { shard, cursor, from, limit: pageEvents });
-      const applied = events.flatMap(({ dot, entity, isIntact }) =>
-        isIntact && entity && dot.seq <= cursor.applied && userTypes.has(entity.type) ? [entity] : [],
+      if (hasBegun && clock.monotonicMillis() > endMillis) return respond({ shard, actor, seq: from });
+      hasBegun = true;
+      const { events, next } = await checkStream(context, { shard, cursor, from, limit: eventPage.limit });
+      // The comparison of rows finds an entity that has a base.
+      const created = events.flatMap(({ dot, entity, isFirst }) =>
+        isFirst && entity && dot.seq <= cursor.applied && userTypes.has(entity.type) ? [entity] : [],
       );
-      let unread = [...new Map(applied.map((entity) => [entityKey(entity), entity])).values()];
-      while (unread.length > 0) {
-        const rows = await log.states(unread, stateBytesAtOnce);
-        for (const [at, entity] of unread.slice(0, rows.length).entries())
-          if (rows[at]?.state === undefined) withoutRow.set(entityKey(entity), entity);
-        unread = unread.slice(rows.length);
-      }
-      for (const { dot, entity } of events.filter(({ isIntact }) => !isIntact)) {
-        if (damaged.length === suspectsMax) return respond({ shard, ...dot });
-        damaged.push({ place: { shard, ...dot }, ...(entity && { entity }) });
+      const hasRow = created.length > 0 ? await log.hasRows(created) : [];
+      const lacking = new Set(created.filter((_entity, at) => !hasRow[at]));
+      for (const { dot, entity, isIntact } of events) {
+        if (isIntact && !(entity && lacking.has(entity))) continue;
+        if (damaged.length + withoutRow.length === suspectsMax) return respond({ shard, ...dot });
+        if (isIntact && entity) withoutRow.push(entity);
+        else damaged.push({ place: { shard, ...dot }, ...(entity && { entity }) });
       }
       from = next;
-      count += events.length;
     }
   }
   return respond();

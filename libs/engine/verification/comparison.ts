@@ -1,14 +1,16 @@
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
-import { text, variants, type TypeOf } from '@atoll/core/encoding/codec.js';
+import { optional, text, variants, type TypeOf } from '@atoll/core/encoding/codec.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { sleep } from '../ports/clock.js';
 import { findingsMax, type Cause, type Finding, type VerificationRequest } from '../ports/verification.js';
 import { idBound, logPlace, suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import type { AskedRegions } from './asked-regions.js';
-import type { LogPlace } from './check-chain.js';
+import { workMillisMax, type LogPlace } from './check-chain.js';
+import { isAbsent } from './check-history.js';
 import { bucketsOfLevel, type DigestsRequest, type DigestsResponse, type Examined } from './entity-checks.js';
 
 /*
@@ -23,10 +25,24 @@ import { bucketsOfLevel, type DigestsRequest, type DigestsResponse, type Examine
 
 export const position = variants({
   log: { region: text(32, 1), from: logPlace },
-  entities: { type: text(64, 1), from: idBound },
+  /** `examined`: the last suspect that an earlier step has examined. */
+  entities: { type: text(64, 1), from: idBound, examined: optional(idBound) },
 });
 type Position = TypeOf<typeof position>;
 type PositionOf<Kind> = Extract<Position, { readonly kind: Kind }>;
+
+interface ComparedRange {
+  /** The first id after it. */
+  readonly to: string | undefined;
+  readonly entities: number;
+  readonly suspects: ReadonlySet<string>;
+}
+
+/** How often a range is shortened, because a region has not reached its end. */
+const shorteningsMax = 4;
+/** A base or a checkpoint can be later than the cut. The entity is then examined again after a pause, at a new cut. */
+const laterCutsMax = 5;
+const laterCutMillis = 300;
 
 /** One step of a verification. */
 export class Comparison {
@@ -45,13 +61,13 @@ export class Comparison {
   async step(from: Position | undefined): Promise<Position | undefined> {
     const { type, id, isDeep } = this.request;
     if (type !== undefined && id !== undefined) {
-      await this.examine(typeNamed(type, this.context.userTypes), [id]);
+      await this.examineAll([{ type, id }]);
       this.entities = 1;
       return undefined;
     }
     const at = from ?? (isDeep ? this.logAfter('') : this.typeAfter(''));
     if (at?.kind === 'log') return (await this.checkLog(at)) ?? this.logAfter(at.region);
-    return at && ((await this.compareRange(at)) ?? this.typeAfter(at.type));
+    return at && ((await this.checkRange(at)) ?? this.typeAfter(at.type));
   }
 
   private logAfter(before: string): Position | undefined {
@@ -83,11 +99,9 @@ export class Comparison {
       if (!entity || this.isWanted(entity.type))
         this.findings.push({ region, entity, cause: 'log', event: formatDot(place, place.shard) });
     }
-    for (const [name, entities] of Map.groupBy(response.withoutRow, ({ type }) => type)) {
-      const type = this.context.userTypes.get(name);
-      const ids = entities.map(({ id }) => id);
-      if (type && this.isWanted(name)) await this.examine(type, ids);
-    }
+    await this.examineAll(
+      response.withoutRow.filter(({ type }) => this.context.userTypes.has(type) && this.isWanted(type)),
+    );
     const { next } = response;
     if (!next || isAfter(next, from)) return next && { ...at, from: next };
     this.skipped.push(`${region} does not continue the check of its log`);
@@ -101,61 +115,119 @@ export class Comparison {
   }
 
   /** @returns the rest of the type */
-  private async compareRange(at: PositionOf<'entities'>): Promise<Position | undefined> {
+  private async checkRange(at: PositionOf<'entities'>): Promise<Position | undefined> {
+    const { clock, userTypes } = this.context;
+    const type = typeNamed(at.type, userTypes);
+    await this.regions.takeCut();
+    const range = await this.compareRange(type, at.from);
+    if (!range) return undefined;
+    const { to } = range;
+    const isOpen = (id: string): boolean =>
+      compareUtf8(at.examined ?? '', id) < 0 && (to === undefined || compareUtf8(id, to) < 0);
+    const suspects = [...range.suspects].filter(isOpen).sort(compareUtf8);
+    const endMillis = clock.monotonicMillis() + workMillisMax;
+    for (let done = 0; done < suspects.length;) {
+      const examined = suspects[done - 1];
+      if (
+        examined !== undefined &&
+        (clock.monotonicMillis() > endMillis || this.findings.length >= findingsMax)
+      )
+        return { ...at, examined };
+      done += await this.examine(type, suspects.slice(done));
+    }
+    this.entities = range.entities;
+    return to === undefined ? undefined : { ...at, from: to };
+  }
+
+  /** @returns `undefined` if no range was compared */
+  private async compareRange(type: EntityType, from: string): Promise<ComparedRange | undefined> {
     const { regions } = this;
     const { region } = this.context.identity;
-    const type = typeNamed(at.type, this.context.userTypes);
-    const { isDeep } = this.request;
     let request: DigestsRequest = {
       kind: 'digests',
       ...regions.about(type),
-      from: at.from,
-      isDeep,
+      from,
+      isDeep: this.request.isDeep,
       level: 0,
       within: [],
     };
     const own = (await regions.ask(request, 'digests', [region])).get(region);
     if (!own) return undefined;
     if (own.to !== undefined) request = { ...request, to: own.to };
-    let responses = [own, ...(await regions.ask(request, 'digests', regions.others)).values()];
-    const suspects = new Set(responses.flatMap(({ wrong }) => wrong));
-    for (let to = leastEnd(responses.slice(1)); ; to = leastEnd(responses)) {
-      if (to === undefined) {
-        const { level } = request;
-        const within = differing(responses);
-        if (level === 0) this.entities = responses[0]?.entities ?? 0;
-        if (level === bucketsOfLevel.length) for (const id of within) suspects.add(id);
-        if (level === bucketsOfLevel.length || within.length === 0) break;
-        request = { ...request, isDeep: false, level: level + 1, within };
-      } else if (
-        compareUtf8(at.from, to) < 0 &&
-        (request.to === undefined || compareUtf8(to, request.to) < 0)
-      ) {
-        // A region has more rows in the range, or is slower. The comparison begins again with the part that all have read.
-        request = { ...request, to, isDeep: false, level: 0, within: [] };
-      } else {
-        this.skipped.push(`a region does not read the requested range of ${type.name}`);
-        return undefined;
-      }
-      responses = [...(await regions.ask(request, 'digests')).values()];
+    const { to: _to, ...ofRange } = own;
+    let responses = new Map<string, DigestsResponse>([
+      [region, ofRange],
+      ...(await regions.ask(request, 'digests', regions.others)),
+    ]);
+    const suspects = new Set([...responses.values()].flatMap(({ wrong }) => wrong));
+    for (let count = 0; count <= shorteningsMax; count += 1) {
+      const { ids, to } = await this.narrow(request, responses);
+      if (to === undefined)
+        return {
+          to: request.to,
+          entities: responses.get(region)?.entities ?? 0,
+          suspects: new Set([...suspects, ...(ids ?? [])]),
+        };
+      if (compareUtf8(to, from) <= 0 || (request.to !== undefined && compareUtf8(to, request.to) >= 0)) break;
+      // A region has more rows in the range, or is slower. All have checked their rows before `to`, so digests are enough now.
+      request = { ...request, to, isDeep: false };
+      responses = new Map(await regions.ask(request, 'digests'));
     }
-    await this.examine(type, [...suspects]);
-    return request.to === undefined ? undefined : { ...at, from: request.to };
+    this.skipped.push(`a region does not read the requested range of ${type.name}`);
+    return undefined;
   }
 
-  private async examine(type: EntityType, suspects: readonly string[]): Promise<void> {
-    if (suspects.length > findingsMax) this.skipped.push(`some suspects of ${type.name} were not examined`);
-    for (let from = 0; from < Math.min(suspects.length, findingsMax); from += suspectsMax) {
-      const ids = suspects.slice(from, from + suspectsMax);
-      const responses = await this.regions.ask(
-        { kind: 'examine', ...this.regions.about(type), ids },
-        'examined',
-      );
-      for (const [at, id] of ids.entries()) {
-        const all = [...responses].map(([region, { entities }]) => ({ region, ...entities[at] }));
-        for (const one of all) await this.judge({ type: type.name, id }, one, all);
-      }
+  /** Splits a range down to the ids whose digests differ. @returns `to` instead if a region has ended there */
+  private async narrow(
+    request: DigestsRequest,
+    ofRange: ReadonlyMap<string, DigestsResponse>,
+  ): Promise<{ readonly ids?: readonly string[]; readonly to?: string }> {
+    // One region stands for all that have its digest. This region is the first, and costs no traffic.
+    const alike = Map.groupBy(ofRange, ([, { digests }]) => JSON.stringify(digests));
+    const asked = [...alike.values()].flatMap(([first]) => first?.[0] ?? []);
+    let responses = [...ofRange.values()];
+    for (let level = 1; ; level += 1) {
+      const [to] = responses.flatMap((response) => response.to ?? []).sort(compareUtf8);
+      if (to !== undefined) return { to };
+      const within = differing(responses);
+      if (level > bucketsOfLevel.length || within.length === 0) return { ids: within };
+      const split = { ...request, isDeep: false, level, within };
+      responses = [...(await this.regions.ask(split, 'digests', asked)).values()];
     }
+  }
+
+  private async examineAll(entities: readonly EntityRef[]): Promise<void> {
+    if (entities.length > 0) await this.regions.takeCut();
+    for (const [name, ofType] of Map.groupBy(entities, ({ type }) => type)) {
+      const ids = ofType.map(({ id }) => id);
+      const type = typeNamed(name, this.context.userTypes);
+      for (let done = 0; done < ids.length;) done += await this.examine(type, ids.slice(done));
+    }
+  }
+
+  /** Examines the first suspects. @returns their number */
+  private async examine(
+    type: EntityType,
+    suspects: readonly string[],
+    cutsLeft = laterCutsMax,
+  ): Promise<number> {
+    const { regions } = this;
+    const asked = suspects.slice(0, suspectsMax);
+    const responses = await regions.ask({ kind: 'examine', ...regions.about(type), ids: asked }, 'examined');
+    const ids = asked.slice(
+      0,
+      Math.min(...[...responses.values()].map(({ entities }) => entities.length)) || 1,
+    );
+    for (const [at, id] of ids.entries()) {
+      const all = [...responses].map(([region, { entities }]) => ({ region, ...entities[at] }));
+      if (cutsLeft > 0 && all.some(({ mayPass }) => mayPass)) {
+        await sleep(this.context.clock, laterCutMillis);
+        await regions.takeCut();
+        return at + (await this.examine(type, [id], cutsLeft - 1));
+      }
+      for (const one of all) await this.judge({ type: type.name, id }, one, all);
+    }
+    return ids.length;
   }
 
   private async judge(
@@ -163,27 +235,26 @@ export class Comparison {
     own: Examined & { readonly region: string },
     all: readonly Examined[],
   ): Promise<void> {
-    const { region, absent, problem = 'its response lacks the entity' } = own;
+    const { region, unproven = [], problem = 'its response lacks the entity' } = own;
     const cause = causeOf(own, all);
     if (!cause) {
       if (own.replay === undefined)
         this.skipped.push(`${region} cannot replay ${entityKey(entity)}: ${problem}`);
       return;
     }
-    // Where retention has deleted events, only another region can tell that one of them is missing.
-    const stored = absent ? await this.entitiesAt(absent, region) : [];
-    const isMissing = stored.some((one) => entityKey(one) === entityKey(entity));
-    this.findings.push({ region, entity, cause: isMissing ? 'log' : cause });
+    const others = this.regions.all.filter((other) => other !== region);
+    // Where a stream has gaps, only another region can tell that an event is missing or changed.
+    for (const { place, hash } of cause === 'result' ? unproven : unproven.filter(isAbsent))
+      for (const offer of (await this.regions.events(place, others)).values())
+        if (offer.hash !== hash && entityKey(offer.event.entity) === entityKey(entity))
+          return void this.findings.push({ region, entity, cause: 'log' });
+    this.findings.push({ region, entity, cause });
   }
 }
 
 function isAfter(a: LogPlace, b: LogPlace): boolean {
   if (a.shard !== b.shard) return a.shard > b.shard;
   return a.actor === b.actor ? a.seq > b.seq : a.actor > b.actor;
-}
-
-function leastEnd(responses: readonly DigestsResponse[]): string | undefined {
-  return responses.flatMap(({ to }) => to ?? []).sort(compareUtf8)[0];
 }
 
 /** The buckets or ids whose digest is not the same in all responses. */

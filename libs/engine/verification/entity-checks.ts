@@ -1,4 +1,10 @@
-import { covers, emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  covers,
+  emptyVector,
+  includes,
+  withDot,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
@@ -12,14 +18,15 @@ import {
   type EntityState,
 } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { erasuresAfter } from '@atoll/core/entity/erasure.js';
 import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { hashToShard, shardOfEntity } from '@atoll/core/events/sharding.js';
 import { decodeBase, emptyBase, type Base } from '@atoll/core/retention/base.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import { checkReadableBase } from '../executor/readable-history.js';
-import { storedCheckpoint } from '../history/entity-events.js';
+import { eventsOf, firstPageEvents, storedCheckpoint, type ReadEvents } from '../history/entity-events.js';
 import { replayEntity } from '../history/replay-entity.js';
 import { sleep } from '../ports/clock.js';
 import type { EntityRow } from '../ports/entity-row.js';
@@ -28,7 +35,8 @@ import { rangeEntitiesMax } from '../protocol/verification-messages.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { decodeStored } from '../shard/decode-stored-state.js';
-import { checkHistory, type CheckedHistory } from './check-history.js';
+import { eventOfRow, eventPage, isFullPage, workMillisMax } from './check-chain.js';
+import { checkHistory, isAbsent, type CheckedHistory } from './check-history.js';
 import { dependsOnOrder } from './depends-on-order.js';
 
 export type DigestsRequest = Extract<Request, { readonly kind: 'digests' }>;
@@ -39,13 +47,15 @@ export type Examined = ExaminedResponse['entities'][number];
 /** The number of buckets of each level. The level after these lists single entities. */
 export const bucketsOfLevel = [1, 32, 1_024];
 
+/** No statement reads more entities or events. */
+const statementRowsMax = 4_096;
 const pageRows = 512;
 const pageBytesMax = 4 * 1024 * 1024;
-/** A range ends after this time, with the entity in progress. */
-const rangeMillisMax = 3_000;
-const replayMillisMax = 10_000;
-/** A longer history is replayed from its checkpoint: from its base it would take more than `replayMillisMax`. */
-const replayEventsMax = 50_000;
+/** The bases of so many entities are read together, and so are their events if they have few. */
+const entitiesAtOnce = statementRowsMax / firstPageEvents;
+
+/** For all replays of one entity. */
+const entityMillisMax = 10_000;
 /** A policy that reads the clock then gets another time. */
 const secondReplayDelayMillis = 2;
 
@@ -53,17 +63,27 @@ const secondReplayDelayMillis = 2;
 const unreadableBase = 'unreadable';
 const laterRelease: Examined = { problem: 'another process of the region has a later release' };
 
-interface ReplayStart {
-  readonly base: Base;
-  readonly usesCheckpoint: boolean;
-}
-
 /** An entity as it was read. `state` is `undefined` if it has no row, or that cannot be decoded. */
 interface Subject {
   readonly entity: EntityRef;
   readonly row: EntityRow | undefined;
   readonly state: EntityState | undefined;
 }
+
+/** How an entity is replayed. */
+interface Source {
+  readonly base: Base;
+  readonly usesCheckpoint: boolean;
+  /** Monotonic milliseconds. */
+  readonly deadlineMillis: number;
+  /** All events above the base, if they were read already. */
+  readonly events?: readonly Event[] | undefined;
+  /** Absent: the replay believes the row about copies and erasures. */
+  readonly history?: CheckedHistory;
+}
+
+/** What was read for several entities together. */
+type ReadAhead = Pick<Source, 'base' | 'events'>;
 
 /** Regions with equal digests compute equal states from equal events. Defaults are not part of a state. */
 export function rulesOf({ hashing }: RegionContext, type: EntityType): string {
@@ -97,7 +117,7 @@ export class EntityChecks {
         'precondition_failed',
         `it has other fields or policies of ${request.type}; repeat the verification after the deploy`,
       );
-    const cursors = await context.log.cursors();
+    const cursors = await context.log.cursors(true);
     if (!request.cut.every((vector, shard) => covers(vectorOf(cursors.get(shard) ?? [], 'applied'), vector)))
       throw new OperatingError('not_caught_up', 'its database lacks events that it had reported');
     return new EntityChecks(context, type, (shard) => request.cut[shard] ?? emptyVector);
@@ -106,44 +126,50 @@ export class EntityChecks {
   async digests({ from, to, isDeep, level, within }: DigestsRequest): Promise<DigestsResponse> {
     const { clock, hashing } = this.context;
     // The region that chooses the range takes less time, so that the others usually reach its end.
-    const endMillis = clock.monotonicMillis() + rangeMillisMax * (to === undefined ? 1 : 2);
+    const endMillis = clock.monotonicMillis() + workMillisMax * (to === undefined ? 1 : 2);
     const wanted = new Set(within);
+    const isWanted = (id: string): boolean => level === 0 || wanted.has(bucketOf(id, level - 1));
     const buckets = new Map<string, string[]>();
     const wrong: string[] = [];
     let entities = 0;
-    let end: string | undefined;
-    for await (const row of this.rows(from, to)) {
-      const { id } = row.entity;
-      if (entities === rangeEntitiesMax || (entities > 0 && clock.monotonicMillis() > endMillis)) {
-        end = id;
-        break;
+    const respond = (end?: string): DigestsResponse => {
+      const digests = [...buckets].map(
+        ([name, parts]) =>
+          [name, hashing.sha256OfText(JSON.stringify(parts)).slice(0, level === 0 ? 22 : 11)] as const,
+      );
+      return { kind: 'digests', digests, wrong, entities, ...(end !== undefined && { to: end }) };
+    };
+    for await (const subjects of this.subjects({ from, to }, isWanted)) {
+      const replayed = subjects.filter((subject) => isDeep || !this.isWithinCut(subject));
+      const ahead = await this.readAhead(replayed);
+      for (const subject of subjects) {
+        const { id } = subject.entity;
+        if (entities === rangeEntitiesMax || (entities > 0 && clock.monotonicMillis() > endMillis))
+          return respond(id);
+        entities += 1;
+        const { digest = '', isRight = false } =
+          (await attemptRead(() => this.inspect(subject, isDeep, ahead.get(id)))) ?? {};
+        if (!isRight) wrong.push(id);
+        if (digest !== '') getOrPut(buckets, bucketOf(id, level), () => []).push(id, digest);
       }
-      if (level > 0 && !wanted.has(bucketOf(id, level - 1))) continue;
-      entities += 1;
-      const { digest, isWrong } = await this.inspect(row, isDeep);
-      if (isWrong) wrong.push(id);
-      if (digest !== '') getOrPut(buckets, bucketOf(id, level), () => []).push(id, digest);
     }
-    const digests = [...buckets].map(
-      ([name, parts]) =>
-        [name, hashing.sha256OfText(JSON.stringify(parts)).slice(0, level === 0 ? 22 : 11)] as const,
-    );
-    return { kind: 'digests', digests, wrong, entities, ...(end !== undefined && { to: end }) };
+    return respond();
   }
 
+  /** Examines the first entity, and as many further ones as time allows. */
   async examine(ids: readonly string[]): Promise<ExaminedResponse> {
+    const { clock } = this.context;
+    const endMillis = clock.monotonicMillis() + workMillisMax;
     const entities: Examined[] = [];
     for (const id of ids) {
       const entity = { type: this.type.name, id };
-      // A replay lacks the events that retention deletes meanwhile. The base shows that.
-      for (let base = await this.baseOf(entity); ;) {
-        const examined = await this.examineOne(entity, base);
-        const baseBefore = base;
-        base = await this.baseOf(entity);
-        if (base !== baseBefore) continue;
-        entities.push(examined);
-        break;
-      }
+      const base = await this.baseOf(entity);
+      const examined = await this.examineOne(entity, base);
+      // A replay lacks the events that retention deletes meanwhile.
+      entities.push(
+        base === (await this.baseOf(entity)) ? examined : { problem: 'its base has moved', mayPass: true },
+      );
+      if (clock.monotonicMillis() > endMillis) break;
     }
     return { kind: 'examined', entities };
   }
@@ -153,35 +179,34 @@ export class EntityChecks {
     return (await this.context.log.bases([entity], Infinity))[0];
   }
 
-  /** @returns `undefined` if the base or an event cannot be decoded */
+  /** @returns `undefined` if the base cannot be decoded, or the history is too long */
   history(entity: EntityRef): Promise<CheckedHistory | undefined> {
-    return attemptRead(async () =>
-      this.historyOf(await this.read(entity), this.decodeBase(entity, await this.baseOf(entity))),
-    );
+    return attemptRead(async () => {
+      const base = this.decodeBase(entity, await this.baseOf(entity));
+      return (await this.checkedSource(await this.read(entity), base)).history;
+    });
   }
 
   /** The digest of the entity at the cut, with another base. `undefined` if that does not fit the events of this region. */
   replayFrom(entity: EntityRef, base: string): Promise<string | undefined> {
     return attemptRead(async () => {
-      const { state, history } = await this.rebuilt(entity, base);
-      return history.absent.length > 0 ? undefined : this.digestOf(state);
+      const { state, history, base: decoded } = await this.rebuilt(entity, base);
+      // A base from before an erasure would bring the erased values back into the database.
+      const hasErased = covers(decoded.state.erased?.by ?? emptyVector, state.erased?.by ?? emptyVector);
+      return hasErased && !history.unproven.some(isAbsent) ? this.digestOf(state) : undefined;
     });
   }
 
   /** The state at the cut. @param baseText absent: the stored base @throws OperatingError if an event is damaged */
   async rebuilt(entity: EntityRef, baseText?: string) {
     const base = this.decodeBase(entity, baseText ?? (await this.baseOf(entity)));
-    const read = await this.read(entity);
-    // With another base, neither row nor checkpoint says anything.
-    const subject = baseText === undefined ? read : { ...read, state: undefined };
-    const history = await this.historyOf(subject, base);
+    const subject = { entity, row: undefined, state: undefined };
+    // A checkpoint may come from the damaged base.
+    const source = await this.checkedSource(subject, base, { mayUseCheckpoint: baseText === undefined });
+    const { history } = source;
     if (history.damaged.length > 0)
       throw new OperatingError('precondition_failed', `an event of ${entityKey(entity)} is damaged`);
-    const state = await this.replay(subject, this.cutOf(entity), {
-      base,
-      usesCheckpoint: isLong(subject, base),
-    });
-    return { state, history, base };
+    return { state: await this.replay(subject, this.cutOf(entity), source), history, base };
   }
 
   private async examineOne(entity: EntityRef, baseText: string | undefined): Promise<Examined> {
@@ -192,17 +217,17 @@ export class EntityChecks {
     if (!base)
       return (await this.isTypeCurrent()) ? { replay: unreadableBase, cause: 'result' } : laterRelease;
     const cut = this.cutOf(entity);
-    const from = { base, usesCheckpoint: isLong(subject, base) };
     try {
       checkReadableBase(entity, base);
-      const { damaged, absent, firstEvents } = await this.historyOf(subject, base);
+      const source = await this.checkedSource(subject, base);
+      const { damaged, unproven, firstEvents } = source.history;
       if (damaged.length > 0) return { cause: 'log' };
-      const replay = this.digestOf(await this.replay(subject, cut, from));
-      const found = { replay, ...(absent[0] && { absent: { shard: this.shardOf(entity), ...absent[0] } }) };
+      const replay = this.digestOf(await this.replay(subject, cut, source));
+      const found = { replay, ...(unproven.length > 0 && { unproven }) };
       await sleep(this.context.clock, secondReplayDelayMillis);
-      if (replay !== this.digestOf(await this.replay(subject, cut, from)))
+      if (replay !== this.digestOf(await this.replay(subject, cut, source)))
         return { ...found, cause: 'impure' };
-      if (await this.isRight(subject, replay, from)) return found;
+      if (await this.isRight(subject, replay, source)) return found;
       if (!(await this.isTypeCurrent())) return laterRelease;
       const events = firstEvents.filter(({ dot }) => includes(cut, dot));
       const isOrdered = attempt(() =>
@@ -211,7 +236,8 @@ export class EntityChecks {
       return { ...found, cause: isOrdered === true ? 'order' : 'row' };
     } catch (error) {
       if (isStorageError(error) || !(error instanceof Error)) throw error;
-      return { problem: error.message.slice(0, 500).toWellFormed() };
+      const mayPass = error instanceof OperatingError && error.code === 'history_deleted';
+      return { problem: error.message.slice(0, 500).toWellFormed(), mayPass };
     }
   }
 
@@ -221,52 +247,112 @@ export class EntityChecks {
     return stored === undefined || rulesText(stored) === rulesText(describeType(this.type));
   }
 
-  private async historyOf(subject: Subject, base: Base): Promise<CheckedHistory> {
+  /** A source that does not depend on the row. @throws OperatingError history_deleted, too_large */
+  private async checkedSource(
+    { entity, state = emptyEntity }: Subject,
+    base: Base,
+    { mayUseCheckpoint = true } = {},
+  ) {
     const { context, type } = this;
-    const { entity, state = emptyEntity } = subject;
-    const start = isLong(subject, base) ? await storedCheckpoint(context, { entity, type }, base) : base;
-    return checkHistory(context, {
+    const deadlineMillis = context.clock.monotonicMillis() + entityMillisMax;
+    const checkpoint =
+      mayUseCheckpoint && (await attemptRead(() => storedCheckpoint(context, { entity, type }, base)));
+    const start = checkpoint && this.isLong(checkpoint.state, base) ? checkpoint : base;
+    const cut = this.cutOf(entity);
+    if (!covers(cut, start.known))
+      throw new OperatingError(
+        'history_deleted',
+        'its base or checkpoint has events that another region lacks',
+      );
+    const shard = this.shardOf(entity);
+    const history = await checkHistory(context, {
       entity,
-      shard: this.shardOf(entity),
-      above: start.state.seen,
+      shard,
+      start: start.state,
       seen: state.seen,
+      cut,
+      deadlineMillis,
     });
+    return { base, usesCheckpoint: start !== base, deadlineMillis, history };
   }
 
   /** The digest of an entity at the cut. A row that seems wrong is only a suspect: `examine` decides. */
-  private async inspect(row: EntityRow, isDeep: boolean): Promise<{ digest: string; isWrong: boolean }> {
-    const { entity } = row;
-    const subject = { entity, row, state: this.decode(row) };
-    const { state } = subject;
-    const inspected = await attemptRead(async () => {
-      if (!state) return undefined;
-      if (!isDeep && !state.isOutdated && covers(this.cutOf(entity), state.seen))
-        return { digest: this.digestOf(state), isWrong: !this.hasColumnsOf(row, state) };
-      const base = this.decodeBase(entity, await this.baseOf(entity));
-      const from = { base, usesCheckpoint: !isDeep || isLong(subject, base) };
-      const digest = this.digestOf(await this.replay(subject, this.cutOf(entity), from));
-      return { digest, isWrong: !(await this.isRight(subject, digest, from)) };
+  private async inspect(subject: Subject, isDeep: boolean, ahead: ReadAhead | undefined) {
+    const { context, type } = this;
+    const { entity, row, state } = subject;
+    if (!row || !state) return undefined;
+    if (!isDeep && this.isWithinCut(subject))
+      return { digest: this.digestOf(state), isRight: this.hasColumnsOf(row, state) };
+    const base = ahead?.base ?? this.decodeBase(entity, await this.baseOf(entity));
+    const cut = this.cutOf(entity);
+    const isLong = this.isLong(state, base);
+    if (isLong && !covers(cut, (await storedCheckpoint(context, { entity, type }, base)).known))
+      return undefined;
+    const deadlineMillis = context.clock.monotonicMillis() + entityMillisMax;
+    const source = { base, usesCheckpoint: !isDeep || isLong, deadlineMillis, events: ahead?.events };
+    const digest = this.digestOf(await this.replay(subject, cut, source));
+    return { digest, isRight: await this.isRight(subject, digest, source) };
+  }
+
+  /** Reads the bases of entities with one statement, and their short histories with another one. @returns by id */
+  private async readAhead(subjects: readonly Subject[]): Promise<ReadonlyMap<string, ReadAhead>> {
+    const { context } = this;
+    const found = new Map<string, ReadAhead>();
+    if (subjects.length === 0) return found;
+    const bases = await context.log.bases(
+      subjects.map(({ entity }) => entity),
+      pageBytesMax,
+    );
+    const short = subjects.slice(0, bases.length).flatMap(({ entity, state }, at) => {
+      const base = attempt(() => this.decodeBase(entity, bases[at]));
+      if (!base || !state) return [];
+      found.set(entity.id, { base });
+      const isShort = state.events - base.state.events < firstPageEvents;
+      return isShort ? [{ entity, shard: this.shardOf(entity), above: base.state.seen, base }] : [];
     });
-    return inspected ?? { digest: '', isWrong: true };
+    const size = { ...eventPage, limit: statementRowsMax };
+    const rows = short.length > 0 ? await context.log.entityEventRows(short, size) : [];
+    if (isFullPage(rows, size)) return found;
+    const byId = Map.groupBy(rows, ({ entity }) => entity.id);
+    for (const { entity, shard, base } of short) {
+      const events = (byId.get(entity.id) ?? []).flatMap((row) => eventOfRow(context, row, shard) ?? []);
+      if (events.length < firstPageEvents) found.set(entity.id, { base, events });
+    }
+    return found;
   }
 
   /** Whether row and checkpoint are what the log gives. @param replay the digest of the entity at the cut */
-  private async isRight(subject: Subject, replay: string, from: ReplayStart): Promise<boolean> {
+  private async isRight(subject: Subject, replay: string, source: Source): Promise<boolean> {
     const { entity, row, state } = subject;
     if (!row || !state) return !row && replay === '';
     // The owner of the shard computes it again (PROTOCOL §12).
     if (state.isOutdated)
       return [...this.type.fields.values()].some(({ revision }) => revision !== undefined);
     if (state.events === 0 || !this.hasColumnsOf(row, state)) return false;
-    const cut = this.cutOf(entity);
-    const digestAt = async (upTo: VersionVector, start = from): Promise<string> =>
-      this.digestOf(await this.replay(subject, upTo, start));
     // A row that lacks events of its base is wrong, and cannot be replayed.
-    if (!covers(state.seen, from.base.known)) return false;
-    if (this.digestOf(state) !== (covers(cut, state.seen) ? replay : await digestAt(state.seen)))
+    if (!covers(state.seen, source.base.known)) return false;
+    const cut = this.cutOf(entity);
+    const ofRow = covers(cut, state.seen)
+      ? replay
+      : this.digestOf(await this.replay(subject, state.seen, source));
+    if (this.digestOf(state) !== ofRow) return false;
+    if (source.usesCheckpoint || source.events || state.events < this.context.limits.checkpointEvents)
+      return true;
+    try {
+      return replay === this.digestOf(await this.replay(subject, cut, { ...source, usesCheckpoint: true }));
+    } catch (error) {
+      if (isStorageError(error) || (error instanceof OperatingError && error.code !== 'internal'))
+        throw error;
       return false;
-    if (from.usesCheckpoint || state.events < this.context.limits.checkpointEvents) return true;
-    return replay === (await attemptRead(() => digestAt(cut, { ...from, usesCheckpoint: true })));
+    }
+  }
+
+  private isWithinCut({ entity, state }: Subject): boolean {
+    return state !== undefined && !state.isOutdated && covers(this.cutOf(entity), state.seen);
+  }
+
+  private isLong(state: EntityState, base: Base): boolean {
+    return state.events - base.state.events > this.context.limits.replayEventsMax;
   }
 
   private hasColumnsOf({ entity, shard, value }: EntityRow, state: EntityState): boolean {
@@ -277,27 +363,59 @@ export class EntityChecks {
     return value === wanted || attempt(() => canonicalText(parseJson(value) as Json)) === wanted;
   }
 
+  /** Takes the applied events, whatever the version of the row says. */
   private replay(
     { entity, state = emptyEntity }: Subject,
     upTo: VersionVector,
-    from: ReplayStart,
+    source: Source,
   ): Promise<EntityState> {
     const { context, type } = this;
-    const deadlineMillis = context.clock.monotonicMillis() + replayMillisMax;
-    // The replay takes the applied events, whatever the version of the row says.
-    const present = { ...state, seen: emptyVector };
-    return replayEntity(
-      context,
-      { type, entity, shard: this.shardOf(entity), present, deadlineMillis },
-      upTo,
-      from,
-    );
+    const { base, usesCheckpoint, deadlineMillis, events, history } = source;
+    const present = history ? outlineOf(history, upTo) : { ...state, seen: emptyVector };
+    const logged = { type, entity, shard: this.shardOf(entity), present, deadlineMillis };
+    // Each region may have an actor that the vector lacks.
+    const actorsMax = upTo.size + context.allRegions.length;
+    const read = events
+      ? async () => events
+      : inParts(eventsOf(context, logged), Math.floor(statementRowsMax / actorsMax) || 1);
+    return replayEntity(context, logged, upTo, { base, usesCheckpoint, read });
   }
 
   private async read(entity: EntityRef): Promise<Subject> {
-    const [first] = await this.context.log.entityRows(entity.type, entity.id, 1, pageBytesMax);
-    const row = first?.entity.id === entity.id ? first : undefined;
-    return { entity, row, state: row && this.decode(row) };
+    const [row] = await this.context.log.entityRows(entity.type, entity.id, {
+      limit: 1,
+      bytesMax: pageBytesMax,
+    });
+    return row?.entity.id === entity.id ? this.subjectOf(row) : { entity, row: undefined, state: undefined };
+  }
+
+  /** The rows of a range, in groups. */
+  private async *subjects(
+    { from, to }: { readonly from: string; readonly to: string | undefined },
+    isWanted: (id: string) => boolean,
+  ): AsyncGenerator<readonly Subject[], void> {
+    const isInRange = (id: string): boolean => to === undefined || compareUtf8(id, to) < 0;
+    for (let next = from; isInRange(next);) {
+      const page = await this.context.log.entityRows(this.type.name, next, {
+        limit: pageRows,
+        bytesMax: pageBytesMax,
+      });
+      const last = page.at(-1);
+      if (!last) return;
+      const rows = page.filter(({ entity }) => isInRange(entity.id) && isWanted(entity.id));
+      for (let at = 0; at < rows.length; at += entitiesAtOnce)
+        yield rows.slice(at, at + entitiesAtOnce).map((row) => this.subjectOf(row));
+      // The least text after an id, because no id contains U+0000.
+      next = `${last.entity.id}\u0001`;
+    }
+  }
+
+  private subjectOf(row: EntityRow): Subject {
+    return {
+      entity: row.entity,
+      row,
+      state: attempt(() => decodeEntity(this.type, parseJson(row.state) as Json)),
+    };
   }
 
   /** @throws OperatingError internal, entity_quarantined */
@@ -315,23 +433,6 @@ export class EntityChecks {
     return this.context.hashing.sha256OfText(canonicalText(encodeEntity(this.type, equal))).slice(0, 22);
   }
 
-  private decode({ state }: EntityRow): EntityState | undefined {
-    return attempt(() => decodeEntity(this.type, parseJson(state) as Json));
-  }
-
-  private async *rows(from: string, to: string | undefined): AsyncGenerator<EntityRow, void> {
-    for (let next = from; ;) {
-      const page = await this.context.log.entityRows(this.type.name, next, pageRows, pageBytesMax);
-      if (page.length === 0) return;
-      for (const row of page) {
-        if (to !== undefined && compareUtf8(row.entity.id, to) >= 0) return;
-        yield row;
-        // The least text after an id, because no id contains U+0000.
-        next = `${row.entity.id}\u0001`;
-      }
-    }
-  }
-
   private shardOf(entity: EntityRef): number {
     return shardOfEntity(entity, { shards: this.context.identity.shards, types: this.context.types });
   }
@@ -339,6 +440,27 @@ export class EntityChecks {
   private cutOf(entity: EntityRef): VersionVector {
     return this.cutOfShard(this.shardOf(entity));
   }
+}
+
+/** What a replay in steps needs to know in advance. */
+function outlineOf({ copies, erasures, erasedBefore }: CheckedHistory, upTo: VersionVector): EntityState {
+  const counted = erasures.filter(({ dot, context }) => includes(upTo, dot) && covers(upTo, context));
+  const by = erasuresAfter(erasedBefore, counted);
+  return { ...emptyEntity, copies, ...(by.size > 0 && { erased: { by, events: emptyVector } }) };
+}
+
+/** Reads at most `partEvents` of each actor with one statement. */
+function inParts(read: ReadEvents, partEvents: number): ReadEvents {
+  return async (above, limit) => {
+    const parts: (readonly Event[])[] = [];
+    for (let left = limit; left > 0; left -= partEvents) {
+      const part = await read(above, Math.min(left, partEvents));
+      parts.push(part);
+      if (part.length < partEvents) break;
+      above = part.reduce((vector, { dot }) => withDot(vector, dot), above);
+    }
+    return parts.flat();
+  };
 }
 
 function bucketOf(id: string, level: number): string {
@@ -363,8 +485,4 @@ async function attemptRead<T>(action: () => Promise<T>): Promise<T | undefined> 
     if (isStorageError(error)) throw error;
     return undefined;
   }
-}
-
-function isLong({ state = emptyEntity }: Subject, base: Base): boolean {
-  return state.events - base.state.events > replayEventsMax;
 }

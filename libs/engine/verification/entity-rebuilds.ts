@@ -9,6 +9,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { isWaitingFor } from '../ports/pending-rows.js';
 import type { Request } from '../protocol/messages.js';
+import type { Receiver } from '../replication/receiver.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import type { EntityCache } from '../shard/entity-cache.js';
@@ -18,9 +19,10 @@ import { EntityChecks } from './entity-checks.js';
 type RebuildRequest = Extract<Request, { readonly kind: 'rebuild' }>;
 
 export interface EntityRebuildsParts {
-  readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay'>;
+  readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay' | 'stateOf'>;
+  readonly receiver: Pick<Receiver, 'resumeRefused'>;
   readonly cache: Pick<EntityCache, 'remove'>;
-  readonly checkpoints: Pick<EntityCheckpoints, 'forget'>;
+  readonly checkpoints: Pick<EntityCheckpoints, 'forget' | 'grown'>;
   readonly stable: (shard: number) => VersionVector;
 }
 
@@ -33,12 +35,11 @@ export class EntityRebuilds {
 
   /** @throws OperatingError; LogUnavailable */
   async rebuild(request: RebuildRequest, shard: ShardState): Promise<void> {
-    const { workQueue } = this.parts;
+    const { workQueue, receiver } = this.parts;
     await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));
     // Events may wait for what the damaged row lacked, or could not be stored because it was unreadable.
     workQueue.replay(shard.shard, { type: request.type, id: request.id });
-    for (const [actor, { reason }] of shard.stoppedStreams)
-      if (reason === 'refused') shard.stoppedStreams.delete(actor);
+    if (workQueue.stateOf(shard.shard) === shard) receiver.resumeRefused(shard);
   }
 
   private async replace(
@@ -88,5 +89,6 @@ export class EntityRebuilds {
       base: base === undefined ? undefined : { state: base, events: newBase.state.events },
     });
     if (!isReplaced) throw changed;
+    if (state.events >= this.context.limits.checkpointEvents) checkpoints.grown(shard.shard, entity, state);
   }
 }

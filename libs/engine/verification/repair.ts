@@ -8,6 +8,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import { AskedRegions, type AskedRegionsParts } from './asked-regions.js';
 import { checkStream, type LogPlace } from './check-chain.js';
+import { isAbsent, type UnprovenEvent } from './check-history.js';
 import { causeOf } from './comparison.js';
 import { EntityChecks, type Examined } from './entity-checks.js';
 
@@ -32,6 +33,8 @@ class Refused extends Error {
  */
 export class Repair {
   private readonly restored = new Set<string>();
+  /** Why a damaged event stays as it is. */
+  private unrestored: string | undefined;
 
   private constructor(
     private readonly context: RegionContext,
@@ -57,13 +60,14 @@ export class Repair {
     // Events of the service itself have no rows to rebuild.
     const hasRow = entity !== undefined && (places.length === 0 || context.userTypes.has(entity.type));
     if (hasRow) typeNamed(entity.type, context.userTypes);
-    const regions = await AskedRegions.now(context, parts);
+    const regions = await AskedRegions.open(context, parts);
     if (from !== undefined && !regions.others.includes(from))
       throw new OperatingError('invalid_request', `'${from}' is not another region`);
     const repair = new Repair(context, parts, regions, request);
     try {
       for (const place of places) await repair.restore(place);
       const isRebuilt = hasRow && (await repair.repairEntity(entity));
+      if (repair.unrestored !== undefined) throw new Refused(repair.unrestored);
       const { size } = repair.restored;
       const state = !isRebuilt && size === 0 ? 'sound' : dryRun ? 'repairable' : 'repaired';
       return { state, events: size, reason: undefined };
@@ -82,14 +86,15 @@ export class Repair {
     const { context, regions, request } = this;
     const type = typeNamed(entity.type, context.userTypes);
     const shard = shardOfEntity(entity, { shards: context.identity.shards, types: context.types });
+    await regions.takeCut();
     const about = regions.about(type);
     const checks = await EntityChecks.at(context, about);
     const isLogRight = (): boolean => !request.dryRun || this.restored.size === 0;
     for (let count = -1; count < this.restored.size && isLogRight();) {
       count = this.restored.size;
-      const { damaged = [], absent = [] } = (await checks.history(entity)) ?? {};
+      const { damaged = [], unproven = [] } = (await checks.history(entity)) ?? {};
       for (const dot of damaged) await this.restore({ shard, ...dot });
-      for (const dot of absent) await this.restoreAbsent({ shard, ...dot }, entity);
+      for (const event of unproven) await this.restoreUnproven(event, entity);
     }
     // What else is wrong shows only when the events are restored.
     if (!isLogRight()) return false;
@@ -101,15 +106,16 @@ export class Repair {
     const own: Examined = all.get(context.identity.region) ?? {};
     const others = regions.others.flatMap((region) => all.get(region) ?? []);
     if (own.cause === 'impure') throw new Refused('a policy is not pure; deploy one that is');
-    if (own.cause === 'log') throw new Refused('its log is still damaged');
+    if (own.mayPass) throw new Refused(`${own.problem}; repeat the repair`);
     const trusted = this.trusted(all, ({ replay }) => replay)?.replay;
+    const isProven = baseBefore === undefined && own.unproven === undefined;
     const isConfirmed =
       own.replay !== undefined &&
-      (request.from !== undefined
-        ? own.replay === trusted
-        : causeOf(own, [own, ...others]) !== 'result' && this.hasWitness(own, others));
+      (request.from === undefined ? this.areWitnesses(others, own, isProven) : own.replay === trusted);
     if (isConfirmed && own.cause === undefined) return false;
     const base = isConfirmed ? undefined : await this.findBase(checks, entity, trusted);
+    // No event above the new base is damaged, and retention deletes the others.
+    if (base !== undefined) this.unrestored = undefined;
     if (request.dryRun) return true;
     const { hashing } = context;
     const change = {
@@ -120,27 +126,40 @@ export class Repair {
     return true;
   }
 
-  /** Whether another region has the same replay. If the row names events that are gone, the row of that region must be right too. */
-  private hasWitness({ replay, absent }: Examined, others: readonly Examined[]): boolean {
-    if (this.regions.others.length === 0) return absent === undefined;
-    return others.some((one) => one.replay === replay && (absent === undefined || one.cause === undefined));
+  /**
+   * Whether other regions confirm the replay of this one.
+   *
+   * @param isProven hashes prove all that the replay has read. A majority is enough then; otherwise no region may contradict
+   */
+  private areWitnesses(others: readonly Examined[], own: Examined, isProven: boolean): boolean {
+    const lacksEvent = own.unproven?.some(isAbsent) === true;
+    if (this.regions.others.length === 0) return !lacksEvent && own.cause !== 'result';
+    const replayed = others.filter(({ replay }) => replay !== undefined);
+    const agreeing = replayed.filter(({ replay }) => replay === own.replay);
+    if (isProven) return agreeing.length > 0 && causeOf(own, [own, ...others]) !== 'result';
+    // All regions may lack the event that the row names. Only a right row shows that it never existed.
+    const hasWitness = agreeing.some(({ cause }) => !lacksEvent || cause === undefined);
+    return hasWitness && agreeing.length === replayed.length && own.cause !== 'result';
   }
 
-  /** A base of another region with which the events of this region give the trusted replay. */
+  /** The base of the other regions, if the events of this region give the trusted replay with it. */
   private async findBase(
     checks: EntityChecks,
     entity: EntityRef,
     trusted: string | undefined,
   ): Promise<string> {
-    if (trusted === undefined)
-      throw new Refused(
-        'its replay is not confirmed, and fewer than two other regions, or not all, agree; name the right one with --from',
-      );
-    const sources = this.request.from === undefined ? this.regions.others : [this.request.from];
-    for (const { text } of (await this.regions.ask({ kind: 'base', ...entity }, 'stored', sources)).values())
-      if (text !== undefined && (await checks.replayFrom(entity, text)) === trusted) return text;
+    const offers = await this.regions.ask({ kind: 'base', ...entity }, 'stored', this.regions.others);
+    const base = this.trusted(offers, ({ text }) => text)?.text;
+    if (base !== undefined && trusted !== undefined && (await checks.replayFrom(entity, base)) === trusted)
+      return base;
+    if (this.unrestored !== undefined) throw new Refused(this.unrestored);
+    const hasBase = [...offers.values()].some(({ text }) => text !== undefined);
+    if (this.request.from === undefined && (trusted === undefined || (hasBase && base === undefined)))
+      throw new Refused('fewer than two other regions agree, or not all; name the right one with --from');
     throw new Refused(
-      'its events give another result here, also with the base of another region. Verify with --deep, and compare the code of the regions',
+      base === undefined
+        ? 'its events give another result here; verify with --deep, and compare the code of the regions'
+        : 'the base of the other regions does not fit its events; if they have deleted fewer events, repeat the repair later',
     );
   }
 
@@ -160,17 +179,18 @@ export class Repair {
         hash === undefined
           ? this.trusted(offers, (one) => one.hash)
           : [...offers.values()].find((one) => one.hash === hash);
-      if (!found)
-        throw new Refused(`no other region returns ${formatDot(dot, shard)} with a hash that can be trusted`);
-      await this.store(found);
-      hash = found.event.prev;
+      if (found) await this.store(found);
+      else
+        this.unrestored ??= `no other region returns ${formatDot(dot, shard)} with a hash that can be trusted`;
+      hash = found?.event.prev;
     }
   }
 
   /** No chain proves such an event, so it is trusted as a base is. The others may have deleted it too. */
-  private async restoreAbsent(place: LogPlace, entity: EntityRef): Promise<void> {
-    const found = this.trusted(await this.regions.events(place, this.regions.others), ({ hash }) => hash);
-    if (found && entityKey(found.event.entity) === entityKey(entity)) await this.store(found);
+  private async restoreUnproven({ place, hash }: UnprovenEvent, entity: EntityRef): Promise<void> {
+    const found = this.trusted(await this.regions.events(place, this.regions.others), (one) => one.hash);
+    if (found && found.hash !== hash && entityKey(found.event.entity) === entityKey(entity))
+      await this.store(found);
   }
 
   private async store(stored: StoredEvent): Promise<void> {

@@ -31,6 +31,7 @@ const noDifferences = { log: 0, row: 0, order: 0, impure: 0, result: 0 };
 /** A run between two steps. The caller keeps it, so that each step can reach another process. */
 const progress = object({
   position: optional(position),
+  beganMillis: count(),
   entities: count(),
   differences,
   /** A short hash of each entity and region that was named. */
@@ -38,7 +39,6 @@ const progress = object({
   isComplete: flag,
 });
 type Progress = TypeOf<typeof progress>;
-const beginning: Progress = { entities: 0, differences: noDifferences, named: [], isComplete: true };
 
 const storedResults = object({
   /** The database that made them: a copy of it has verified nothing. */
@@ -50,9 +50,11 @@ const storedResults = object({
   differences,
   /** A deep run has found some of the differences, so only a deep run ends them. */
   needsDeepRun: flag,
+  /** When the last difference was found. A run that has begun before may have passed the entity while it was right. */
+  foundMillis: count(),
 });
 
-type Results = VerificationResults & { readonly needsDeepRun: boolean };
+type Results = TypeOf<typeof storedResults>;
 
 /** Takes the steps of verifications, and keeps the results of those that cover all types. Methods throw `LogUnavailable`. */
 export class VerificationRuns {
@@ -67,7 +69,7 @@ export class VerificationRuns {
     if (request.type !== undefined) typeNamed(request.type, context.userTypes);
     else if (request.id !== undefined) throw new OperatingError('invalid_request', 'an id needs a type');
     const before = this.readToken(request);
-    const regions = await AskedRegions.now(context, this.parts);
+    const regions = await AskedRegions.open(context, this.parts);
     const comparison = new Comparison(context, regions, request);
     const next = await comparison.step(before.position);
     const skipped = [...regions.failures, ...comparison.skipped];
@@ -76,12 +78,13 @@ export class VerificationRuns {
     if (isFull) skipped.push(`the verification has ended after ${findingsMax} findings`);
     const now: Progress = {
       ...counted,
+      beganMillis: before.beganMillis,
       ...(next && !isFull && { position: next }),
       entities: before.entities + comparison.entities,
       isComplete: before.isComplete && skipped.length === 0,
     };
     if (request.type === undefined && (!now.position || findings.length > 0))
-      await this.save(now, request.isDeep);
+      await this.save(now, { isDeep: request.isDeep, hasFound: findings.length > 0 });
     return {
       entities: comparison.entities,
       findings,
@@ -91,11 +94,9 @@ export class VerificationRuns {
   }
 
   /** Also sets the gauges. */
-  async results(): Promise<Results> {
-    const { log, identity, telemetry } = this.context;
-    const stored = decodeOrNothing(storedResults, await log.verificationRecord('results'));
-    const results: Results =
-      stored?.actor === identity.actor ? stored : { differences: noDifferences, needsDeepRun: false };
+  async results(): Promise<VerificationResults> {
+    const { log, telemetry } = this.context;
+    const results = this.decodeResults(await log.verificationRecord('results'));
     for (const cause of causes)
       telemetry.gauge('verification_differences', results.differences[cause], { cause });
     telemetry.gauge('verification_complete_timestamp_seconds', (results.completeMillis ?? 0) / 1_000);
@@ -119,26 +120,31 @@ export class VerificationRuns {
     return { findings, named: [...named], differences: counts };
   }
 
-  /** Differences count as soon as they are found, and until a complete run no longer finds them. */
-  private async save(run: Progress, isDeep: boolean): Promise<void> {
-    const { log, clock, identity } = this.context;
-    const before = await this.results();
-    const endedMillis = Math.round(clock.wallMillis());
-    const isComplete = !run.position && run.isComplete;
-    const isReplacing = isComplete && (isDeep || !before.needsDeepRun);
-    const counts = { ...run.differences };
-    if (!isReplacing)
-      for (const cause of causes) counts[cause] = Math.max(counts[cause], before.differences[cause]);
-    const findings = run.named.length;
-    const results = {
-      ...before,
-      actor: identity.actor,
-      ...(!run.position && { last: { endedMillis, isDeep, isComplete, entities: run.entities, findings } }),
-      ...(isComplete && { completeMillis: endedMillis }),
-      differences: counts,
-      needsDeepRun: (isDeep && findings > 0) || (!isReplacing && before.needsDeepRun),
-    };
-    await log.saveVerificationRecord('results', JSON.stringify(storedResults.encode(results)));
+  private decodeResults(text: string | undefined): Results {
+    const { actor } = this.context.identity;
+    const stored = decodeOrNothing(storedResults, text);
+    return stored?.actor === actor
+      ? stored
+      : { actor, differences: noDifferences, needsDeepRun: false, foundMillis: 0 };
+  }
+
+  private async save(
+    run: Progress,
+    step: { readonly isDeep: boolean; readonly hasFound: boolean },
+  ): Promise<void> {
+    const { log, clock } = this.context;
+    for (let isSaved = false; !isSaved;) {
+      const before = await log.verificationRecord('results');
+      const results = resultsAfter(this.decodeResults(before), run, {
+        ...step,
+        nowMillis: Math.round(clock.wallMillis()),
+      });
+      isSaved = await log.replaceVerificationRecord(
+        'results',
+        before,
+        JSON.stringify(storedResults.encode(results)),
+      );
+    }
     await this.results();
   }
 
@@ -150,8 +156,10 @@ export class VerificationRuns {
   }
 
   private readToken(request: VerificationRequest): Progress {
-    if (request.after === undefined) return beginning;
-    const { hashing, tokenAuth, identity } = this.context;
+    const { hashing, tokenAuth, identity, clock } = this.context;
+    const beganMillis = Math.round(clock.wallMillis());
+    if (request.after === undefined)
+      return { beganMillis, entities: 0, differences: noDifferences, named: [], isComplete: true };
     const [body = '', mac = ''] = request.after.split('.');
     const bytes =
       tokenAuth.verify(identity.region, signedText(request, body), mac) && hashing.fromBase64Url(body);
@@ -162,6 +170,34 @@ export class VerificationRuns {
       '`after` must be the `next` of the same verification in this region',
     );
   }
+}
+
+/** Differences count as soon as they are found, and until a later complete run no longer finds them. */
+function resultsAfter(
+  before: Results,
+  run: Progress,
+  {
+    isDeep,
+    hasFound,
+    nowMillis,
+  }: { readonly isDeep: boolean; readonly hasFound: boolean; readonly nowMillis: number },
+): Results {
+  const findings = run.named.length;
+  const isComplete = !run.position && run.isComplete;
+  const isLater = findings > 0 || run.beganMillis >= before.foundMillis;
+  const isReplacing = isComplete && isLater && (isDeep || !before.needsDeepRun);
+  const counts = { ...run.differences };
+  if (!isReplacing)
+    for (const cause of causes) counts[cause] = Math.max(counts[cause], before.differences[cause]);
+  const last = { endedMillis: nowMillis, isDeep, isComplete, entities: run.entities, findings };
+  return {
+    ...before,
+    ...(!run.position && { last }),
+    ...(isComplete && { completeMillis: nowMillis }),
+    ...(hasFound && { foundMillis: nowMillis }),
+    differences: counts,
+    needsDeepRun: (isDeep && findings > 0) || (!isReplacing && before.needsDeepRun),
+  };
 }
 
 function signedText({ type = '', isDeep }: VerificationRequest, body: string): string {

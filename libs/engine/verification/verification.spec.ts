@@ -1,107 +1,94 @@
 import { describe, expect, it } from 'vitest';
-import { counter, custom } from '@atoll/core/crdt/policies.js';
-import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
+import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { decodeEntity } from '@atoll/core/entity/entity-state.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import { encodeBase } from '@atoll/core/retention/base.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
-import type { EventRecord } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { like, likesIn } from '@atoll/simulation/world-steps.js';
+import { like, likesIn, removeIn } from '@atoll/simulation/world-steps.js';
+import {
+  damages,
+  faultyTypes,
+  raiseCounter,
+  type DamageKind,
+} from '@atoll/test/simulation/verification/damage.js';
+import { falseResponse } from '@atoll/test/simulation/verification/false-responses.js';
+import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
 import type { EntityRow } from '../ports/entity-row.js';
 import type { RepairRequest, VerificationRequest } from '../ports/verification.js';
-import { decodeResponse, encodeRequest, encodeResponse, type Response } from '../protocol/messages.js';
+import { decodeResponse, encodeRequest, encodeResponse } from '../protocol/messages.js';
 
 const regions = ['us', 'eu', 'ap'];
+const type = likes.get('likes')!;
+const wait = { maxWaitMillis: 5_000 };
+const shallow = { isDeep: false };
+const deep = { isDeep: true };
+const title = (value: string) => ({ operations: [{ field: 'title', op: 'set', value }] });
 
-function typeOf(name: string, policy: AnyPolicy): [string, EntityType] {
-  const fields = new Map([['count', { policy }]]);
-  return [name, { name, schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual', fields }];
-}
+const likesWith = (fields: Readonly<Record<string, Field>>): EntityTypes =>
+  new Map([['likes', { ...type, fields: new Map([...type.fields, ...Object.entries(fields)]) }]]);
 
-const policyOf = (apply: (value: string, change: string) => string): AnyPolicy =>
-  custom<string, string>({
-    name: 'faulty',
-    version: 1,
-    operations: ['put'],
-    initial: '',
-    decide: (_value, { value }) => ({ change: value as string }),
-    apply,
-  });
-
-async function verify(world: MemoryWorld, request: VerificationRequest) {
-  const found = new Map<string, string>();
-  const skipped = new Set<string>();
-  let entities = 0;
-  let after: string | undefined;
-  do {
-    const step = await world.run(world.region('us').verify({ ...request, after }));
-    for (const { region, entity, cause } of step.findings)
-      if (!found.has(`${region} ${entity?.id}`)) found.set(`${region} ${entity?.id}`, cause);
-    for (const reason of step.skipped) skipped.add(reason);
-    entities += step.entities;
-    after = step.next;
-  } while (after !== undefined);
-  return { found: Object.fromEntries(found), skipped: [...skipped], entities };
-}
-
+/** Each entity has one like of eu, and then one of us. */
 async function worldWith(
   ids: readonly string[],
   options: Partial<MemoryWorldOptions> = {},
 ): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, ...options });
-  for (const region of ['us', 'eu']) {
-    for (const id of ids) await like(world, region, id);
+  for (const region of ['eu', 'us']) {
+    await world.run(
+      Promise.all(ids.map((id) => world.region(region).submit(world.incrementCommand('likes', id, 1), wait))),
+    );
     await world.converged();
   }
   return world;
 }
 
-function changeRow(world: MemoryWorld, region: string, id: string, change: (row: EntityRow) => object): void {
-  const { entities } = world.databases.get(region)!;
-  const row = entities.get(`likes/${id}`)!;
-  entities.set(`likes/${id}`, { ...row, ...change(row) });
+const rowOf = (world: MemoryWorld, id: string): EntityRow =>
+  world.databases.get('eu')!.entities.get(`likes/${id}`)!;
+
+function damage(
+  world: MemoryWorld,
+  id: string,
+  kind: DamageKind,
+  { region = 'eu', earlier = rowOf(world, id) } = {},
+): void {
+  damages[kind].plant({
+    database: world.databases.get(region)!,
+    entity: { type: 'likes', id },
+    type,
+    field: 'count',
+    earlier,
+  });
 }
 
-const moreCount = ({ state, value }: EntityRow) => ({
-  state: state.replace(/("count":\{"[^"]+":\[)1/, '$18'),
-  value: value!.replace('2', '9'),
-});
+const found = async (world: MemoryWorld, request: VerificationRequest) =>
+  (await verifyIn(world, 'us', request)).found;
+const resultsOf = (world: MemoryWorld) => world.run(world.region('us').verificationResults());
 
-function changeEvent(world: MemoryWorld, id: string, change: (record: EventRecord) => EventRecord[]): void {
-  const table = world.databases.get('eu')!.shard(world.shardOf('likes', id));
-  const history = table.histories.get(`likes/${id}`)!;
-  const record = history[0]!;
-  for (const list of [history, table.events.get(record.actor)!])
-    list.splice(list.indexOf(record), 1, ...change(record));
-}
-
-const moreUnits = ({ bytes }: EventRecord) =>
-  Buffer.from(Buffer.from(bytes).toString().replace('"by":1', '"by":7'));
-
-const changeTimestamp = ({ state }: EntityRow) => ({ state: state.replace(/\[1(\d{12})/, '[2$1') });
-
-async function repair(world: MemoryWorld, id: string, more: Partial<RepairRequest> = {}): Promise<string> {
+async function repair(
+  world: MemoryWorld,
+  id: string,
+  more: Partial<RepairRequest> = {},
+  region = 'eu',
+): Promise<string> {
   const request = { entity: { type: 'likes', id }, events: [], from: undefined, dryRun: false, ...more };
-  return (await world.run(world.region('eu').repair(request))).state;
+  return (await world.run(world.region(region).repair(request))).state;
 }
 
-/** Lets ap change its responses. */
-function lie(world: MemoryWorld, change: (response: Response) => Response): void {
+function lie(world: MemoryWorld, liesAboutReplays: boolean): void {
   world.changedResponses.set('ap', (_request, payload) =>
-    encodeResponse(change(decodeResponse(payload, testHashing)), testHashing),
+    falseResponse(payload, { field: 'count', liesAboutReplays }),
   );
 }
 
 /** Replaces all events of an entity by a base, as retention does. */
-async function deleteEvents(world: MemoryWorld, id: string): Promise<void> {
+async function deleteEvents(world: MemoryWorld, id: string, inRegions = regions): Promise<void> {
   const entity = { type: 'likes', id };
   const shard = world.shardOf('likes', id);
-  const type = likes.get('likes')!;
-  for (const database of world.databases.values()) {
+  for (const database of inRegions.map((region) => world.databases.get(region)!)) {
     const state = decodeEntity(type, JSON.parse(database.entities.get(`likes/${id}`)!.state) as Json);
     const base = canonicalText(encodeBase(type, { state, known: state.seen, untilMillis: 0 }));
     const change = {
@@ -119,238 +106,413 @@ async function deleteEvents(world: MemoryWorld, id: string): Promise<void> {
   }
 }
 
-function damageBase(world: MemoryWorld, id: string): void {
-  const { bases } = world.databases.get('eu')!;
-  const base = bases.get(`likes/${id}`)!;
-  bases.set(`likes/${id}`, { ...base, state: moreCount({ ...base, value: '' }).state });
-  changeRow(world, 'eu', id, moreCount);
+/** Rows, bases, checkpoints and events. */
+function dataOf(world: MemoryWorld, region: string) {
+  const { entities, bases, checkpoints, shards } = world.databases.get(region)!.copy();
+  return { entities, bases, checkpoints, events: shards.map(({ events }) => events) };
 }
 
 describe('a verification', () => {
-  it.each([false, true])('finds nothing while events are on their way (deep: %s)', async (isDeep) => {
+  it.each([shallow, deep])('finds nothing while events are on their way: %j', async (request) => {
     const world = await worldWith(['a', 'b']);
     let isWriting = true;
     const write = (): void => {
       for (const region of regions)
-        void world.region(region).submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 });
-      if (isWriting) world.clock.after(5, write);
+        void world.region(region).submit(world.incrementCommand('likes', 'a', 1), wait);
+      if (isWriting) world.clock.after(10, write);
     };
     write();
     await world.clock.advance(300);
-    const result = await verify(world, { isDeep });
+    const result = await verifyIn(world, 'us', request);
     isWriting = false;
     expect(result).toEqual({ found: {}, skipped: [], entities: 2 });
   });
 
   it('names each damaged entity with its region and cause, and no other', async () => {
-    const rows = ['state', 'version', 'value', 'unreadable', 'deleted', 'earlier'];
-    const events = ['missing', 'changed', 'rehashed'];
-    const world = await worldWith([...rows, ...events, 'all-changed', 'all-deleted', 'sound']);
-    const { entities } = world.databases.get('eu')!;
-    const earlier = entities.get('likes/earlier')!;
-    await like(world, 'us', 'earlier');
+    const rows = [
+      'state changed',
+      'version raised',
+      'value changed',
+      'row unreadable',
+      'row deleted',
+    ] as const;
+    const events = ['event deleted', 'event changed', 'event unreadable', 'event and hash changed'] as const;
+    const world = await worldWith([...rows, ...events, 'earlier row', 'all changed', 'all deleted', 'sound']);
+    const earlier = rowOf(world, 'earlier row');
+    await like(world, 'us', 'earlier row');
     await world.converged();
-    entities.set('likes/earlier', earlier);
-    changeRow(world, 'eu', 'state', moreCount);
-    changeRow(world, 'eu', 'version', ({ state }) => ({
-      state: state.replace(/("seen":\{"[^"]+":)/, '$199'),
-    }));
-    changeRow(world, 'eu', 'value', () => ({ value: '{"count":3}' }));
-    changeRow(world, 'eu', 'unreadable', ({ state }) => ({ state: state.slice(1) }));
-    entities.delete('likes/deleted');
-    entities.set('likes/added', { ...earlier, entity: { type: 'likes', id: 'added' } });
-    const inRows = Object.fromEntries([...rows, 'added'].map((id) => [`eu ${id}`, 'row']));
-    expect((await verify(world, { isDeep: false })).found).toEqual(inRows);
+    for (const kind of [...rows, 'earlier row', 'row added'] as const) damage(world, kind, kind, { earlier });
+    const inRows = Object.fromEntries([...rows, 'earlier row', 'row added'].map((id) => [`eu ${id}`, 'row']));
+    expect(await found(world, shallow)).toEqual(inRows);
 
-    changeEvent(world, 'missing', () => []);
-    changeEvent(world, 'changed', (record) => [{ ...record, bytes: moreUnits(record) }]);
-    changeEvent(world, 'rehashed', (record) => [
-      { ...record, bytes: moreUnits(record), hash: testHashing.sha256Hex(moreUnits(record)) },
-    ]);
+    for (const kind of events) damage(world, kind, kind);
     for (const region of regions) {
-      changeRow(world, region, 'all-changed', moreCount);
-      world.databases.get(region)!.entities.delete('likes/all-deleted');
+      damage(world, 'all changed', 'state changed', { region });
+      damage(world, 'all deleted', 'row deleted', { region });
     }
-    const everywhere = regions.flatMap((region) => [`${region} all-changed`, `${region} all-deleted`]);
-    const { found, skipped } = await verify(world, { isDeep: true });
-    expect(skipped).toEqual([]);
-    expect(found).toEqual({
+    const everywhere = regions.flatMap((region) => [`${region} all changed`, `${region} all deleted`]);
+    expect(await verifyIn(world, 'us', deep)).toMatchObject({ skipped: [] });
+    expect(await found(world, deep)).toEqual({
       ...inRows,
       ...Object.fromEntries(events.map((id) => [`eu ${id}`, 'log'])),
       ...Object.fromEntries(everywhere.map((name) => [name, 'row'])),
     });
     for (const id of events)
-      expect((await verify(world, { type: 'likes', id, isDeep: false })).found).toEqual({
-        [`eu ${id}`]: 'log',
-      });
+      expect(await found(world, { ...shallow, type: 'likes', id })).toEqual({ [`eu ${id}`]: 'log' });
   });
 
-  it('names policies that depend on the order or are not pure', async () => {
-    let calls = 0;
-    const types = new Map([
-      typeOf(
-        'ordered',
-        policyOf((value, change) => value + change),
-      ),
-      typeOf(
-        'impure',
-        policyOf(() => String((calls += 1))),
-      ),
-    ]);
+  it('names policies that depend on the order or are not pure, and a repair refuses the second', async () => {
+    const types = faultyTypes();
     const world = await MemoryWorld.started({ regions, types });
     const writes = regions.flatMap((region) =>
-      [...types.keys()].map((type) => {
-        const operations = [{ field: 'count', op: 'put', value: region }];
-        const command = { entity: { type, id: type }, kind: 'update', operations } as const;
-        return world.region(region).submit(command, { maxWaitMillis: 1_000 });
+      [...types.keys()].map((name) => {
+        const operations = [{ field: 'word', op: 'put', value: region }];
+        return world
+          .region(region)
+          .submit({ entity: { type: name, id: name }, kind: 'update', operations }, wait);
       }),
     );
     await world.run(Promise.all(writes));
     await world.converged();
-    const { found } = await verify(world, { isDeep: false });
-    const named = Object.entries(found).map(([name, cause]) => `${name.slice(3)} ${cause}`);
+    const named = Object.entries(await found(world, shallow)).map(
+      ([name, cause]) => `${name.slice(3)} ${cause}`,
+    );
     expect(new Set(named)).toEqual(new Set(['ordered order', 'impure impure']));
+    expect(await repair(world, '', { entity: { type: 'impure', id: 'impure' } })).toBe('refused');
   });
 
-  it('is incomplete while a region is down, and still compares the others', async () => {
+  it('finds a changed timestamp, which no value shows', async () => {
+    const world = await worldWith([]);
+    await like(world, 'us', 'a', title('x'));
+    await world.converged();
+    damage(world, 'a', 'timestamp changed');
+    expect(await found(world, shallow)).toEqual({ 'eu a': 'row' });
+  });
+
+  it('takes other defaults and the summary of conflicts for no difference', async () => {
+    const release = (fallback: string) => likesWith({ title: { policy: lastWriterWins(), fallback } });
+    const world = await worldWith(['a'], {
+      releases: new Map(regions.map((region) => [region, release(region)])),
+    });
+    world.links.isolate('us', ['eu', 'ap']);
+    for (const region of ['us', 'eu']) await like(world, region, 'b', title(region));
+    world.links.healAll();
+    await world.converged();
+    expect(rowOf(world, 'b').state).toContain('"conflicts"');
+    expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 2 });
+  });
+
+  it('does not compare a type for which a region has other policies', async () => {
+    const releases = new Map([['ap', likesWith({ title: { policy: counter() } })]]);
+    const world = await MemoryWorld.started({ regions, releases });
+    await like(world, 'us');
+    const { found: named, skipped } = await verifyIn(world, 'us', deep);
+    expect([named, skipped]).toEqual([
+      {},
+      [expect.stringContaining('ap was not compared: it has other fields or policies')],
+    ]);
+  });
+
+  it('is incomplete while a region is down, compares the others, and keeps the time of the last complete one', async () => {
     const world = await worldWith(['a']);
-    changeRow(world, 'eu', 'a', moreCount);
-    world.stoppedDatabases.add('ap');
-    const { found, skipped } = await verify(world, { isDeep: true });
-    expect(found).toEqual({ 'eu a': 'row' });
-    expect(skipped).toEqual([expect.stringContaining('ap was not compared')]);
+    await verifyIn(world, 'us', shallow);
+    const { completeMillis } = await resultsOf(world);
+    expect(completeMillis).toBeDefined();
+    world.links.isolate('ap', ['us', 'eu']);
+    const skipped = ['ap was not compared: it does not respond'];
+    expect(await verifyIn(world, 'us', shallow)).toEqual({ found: {}, skipped, entities: 1 });
+    expect(await resultsOf(world)).toMatchObject({ completeMillis, last: { isComplete: false } });
+    damage(world, 'a', 'state changed');
+    expect(await verifyIn(world, 'us', deep)).toEqual({ found: { 'eu a': 'row' }, skipped, entities: 1 });
+  });
+
+  it('is complete without a region that was removed', async () => {
+    const world = await worldWith(['a']);
+    world.links.isolate('ap', ['us', 'eu']);
+    await world.clock.advance(4_000);
+    await removeIn(world, ['us', 'eu'], 'ap');
+    expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 1 });
   });
 
   it('compares several ranges, also where another region has more rows', async () => {
-    const world = await MemoryWorld.started({
-      regions,
-      shards: 1,
-      types: new Map([...likes, typeOf('empty', counter())]),
-    });
-    await like(world, 'us');
-    await world.converged();
-    for (const { entities } of world.databases.values())
-      for (let at = 0; at < 8_200; at += 1)
-        entities.set(`likes/${at}`, {
-          ...entities.get('likes/a')!,
-          entity: { type: 'likes', id: String(at) },
-        });
-    const { entities } = world.databases.get('eu')!;
-    entities.set('likes/0x', { ...entities.get('likes/a')!, entity: { type: 'likes', id: '0x' } });
-    expect(await verify(world, { isDeep: false })).toEqual({
-      found: { 'eu 0x': 'row' },
+    const world = await worldWith(['a'], { regions: ['us', 'eu'], shards: 1 });
+    const earlier = rowOf(world, 'a');
+    for (const region of ['us', 'eu'])
+      for (let at = 10_000; at < 18_200; at += 1) damage(world, String(at), 'row added', { region, earlier });
+    damage(world, '0', 'row added', { earlier });
+    expect(await verifyIn(world, 'us', shallow)).toEqual({
+      found: { 'eu 0': 'row' },
       skipped: [],
       entities: 8_201,
     });
   });
 
-  it('finds a changed timestamp, which no value shows', async () => {
-    const world = await worldWith([]);
-    await like(world, 'us', 'a', { operations: [{ field: 'title', op: 'set', value: 'x' }] });
-    await world.converged();
-    changeRow(world, 'eu', 'a', changeTimestamp);
-    expect((await verify(world, { isDeep: false })).found).toEqual({ 'eu a': 'row' });
+  it('ends after 1,000 findings, which take several steps', async () => {
+    const world = await worldWith(['a'], { regions: ['us', 'eu'], shards: 1, linkMillis: 50 });
+    for (let at = 0; at < 1_100; at += 1)
+      damage(world, `b${at}`, 'row added', { earlier: rowOf(world, 'a') });
+    expect((await world.run(world.region('us').verify(shallow))).findings.length).toBeLessThan(1_000);
+    const result = await verifyIn(world, 'us', shallow);
+    expect([Object.keys(result.found).length, result.skipped]).toEqual([
+      1_000,
+      ['the verification has ended after 1000 findings'],
+    ]);
   });
 
   it('takes deleted events for no damage, and names a damaged base', async () => {
     const world = await worldWith(['a', 'b'], { shards: 1 });
     await deleteEvents(world, 'b');
-    expect(await verify(world, { isDeep: true })).toEqual({ found: {}, skipped: [], entities: 2 });
-    damageBase(world, 'b');
-    changeEvent(world, 'a', () => []);
-    expect((await verify(world, { isDeep: true })).found).toEqual({ 'eu a': 'log', 'eu b': 'result' });
+    expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 2 });
+    damage(world, 'b', 'base and row changed');
+    damage(world, 'a', 'event deleted');
+    expect(await found(world, deep)).toEqual({ 'eu a': 'log', 'eu b': 'result' });
+    for (const id of ['a', 'b']) expect(await repair(world, id)).toBe('repaired');
+    expect(await found(world, deep)).toEqual({});
   });
 
-  it('moves the time of the last complete run only when all regions were compared', async () => {
-    const world = await worldWith(['a']);
-    const results = () => world.run(world.region('us').verificationResults());
-    await verify(world, { isDeep: false });
-    const { completeMillis } = await results();
-    expect(completeMillis).toBeDefined();
-    world.stoppedDatabases.add('ap');
-    await verify(world, { isDeep: false });
-    expect(await results()).toMatchObject({ completeMillis, last: { isComplete: false } });
+  it('names a changed event whose successor was deleted', async () => {
+    const world = await worldWith(['a', 'b'], { shards: 1 });
+    await deleteEvents(world, 'b');
+    damage(world, 'a', 'event and hash changed');
+    expect(await found(world, deep)).toEqual({ 'eu a': 'log' });
+    expect(await repair(world, 'a')).toBe('repaired');
+    expect(await found(world, deep)).toEqual({});
+  });
+
+  it('replays a very long history of a strong type from a checkpoint', async () => {
+    const types = new Map([['likes', { ...type, consistency: 'strong' as const }]]);
+    let read = 0;
+    const observe: MemoryWorldOptions['observe'] = (_region, ports) => {
+      const entityEvents: typeof ports.log.entityEvents = async (...query) => {
+        const events = await ports.log.entityEvents(...query);
+        read += events.length;
+        return events;
+      };
+      return {
+        ...ports,
+        log: Object.create(ports.log, { entityEvents: { value: entityEvents } }) as typeof ports.log,
+      };
+    };
+    const limits = { replayEventsMax: 30, checkpointEvents: 40 };
+    const world = await worldWith([], {
+      regions: ['us', 'eu'],
+      shards: 1,
+      linkMillis: 1,
+      types,
+      observe,
+      limits,
+    });
+    for (let at = 0; at < 80; at += 1)
+      await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), wait));
+    await world.clock.until(
+      () => [...world.databases.values()].every(({ checkpoints }) => checkpoints.has('likes/a')),
+      'all have a checkpoint',
+    );
+    read = 0;
+    expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 1 });
+    // Each replay reads the first 64 events, to see whether the history is short.
+    expect(read / world.databases.size).toBeLessThanOrEqual(64 + 40);
   });
 
   it('runs deeply in the background without repairing, and a shallow run does not refute it', async () => {
     const world = await worldWith(['a'], { timing: new Map([['us', { verifyMillis: 2_000 }]]) });
-    changeEvent(world, 'a', () => []);
+    damage(world, 'a', 'event deleted');
     const { verificationRecords } = world.databases.get('us')!;
     await world.clock.until(
       () => verificationRecords.get('results')?.includes('"findings":1') === true,
       'a run finds it',
-      60_000,
     );
-    expect((await verify(world, { isDeep: false })).found).toEqual({});
-    expect((await world.run(world.region('us').verificationResults())).differences.log).toBe(1);
-    expect((await verify(world, { isDeep: true })).found).toEqual({ 'eu a': 'log' });
+    expect(await found(world, shallow)).toEqual({});
+    expect((await resultsOf(world)).differences.log).toBe(1);
+    expect(await found(world, deep)).toEqual({ 'eu a': 'log' });
+    await repair(world, 'a');
+    await world.clock.until(
+      () => verificationRecords.get('results')?.includes('"log":0') === true,
+      'a run refutes it',
+    );
+  });
+
+  it('does not refute a difference that was found after it had begun', async () => {
+    const world = await worldWith(['a'], { types: new Map([...likes, ['more', { ...type, name: 'more' }]]) });
+    const { next } = await world.run(world.region('us').verify(shallow));
+    damage(world, 'a', 'state changed');
+    await found(world, shallow);
+    await world.run(world.region('us').verify({ ...shallow, after: next }));
+    expect(await resultsOf(world)).toMatchObject({ last: { findings: 0 }, differences: { row: 1 } });
   });
 
   it('refuses an unknown type, an id without a type, and a false position', async () => {
     const world = await worldWith([]);
     const step = (request: Partial<VerificationRequest>) =>
-      world.region('us').verify({ isDeep: false, ...request });
+      world.region('us').verify({ ...shallow, ...request });
     await expect(step({ type: 'other' })).rejects.toMatchObject({ code: 'unknown_type' });
     await expect(step({ id: 'a' })).rejects.toMatchObject({ code: 'invalid_request' });
-    await expect(step({ after: '!' })).rejects.toMatchObject({ code: 'invalid_request' });
+    const { next } = await world.run(step(deep));
+    for (const after of ['!', next])
+      await expect(step({ after })).rejects.toMatchObject({ code: 'invalid_request' });
   });
 });
 
 describe('a repair', () => {
   it('rebuilds rows in the owner of their shard, and changes nothing in a dry run', async () => {
-    const ids = ['changed', 'unreadable', 'deleted'];
-    const world = await worldWith([...ids, 'sound'], { regionsWithTwoProcesses: ['eu'] });
-    const { entities } = world.databases.get('eu')!;
-    const right = new Map(entities);
-    changeRow(world, 'eu', 'changed', moreCount);
-    changeRow(world, 'eu', 'unreadable', ({ state }) => ({ state: state.slice(1) }));
-    entities.delete('likes/deleted');
-    entities.set('likes/added', { ...right.get('likes/sound')!, entity: { type: 'likes', id: 'added' } });
-    const damaged = new Map(entities);
-    for (const id of [...ids, 'added']) expect(await repair(world, id, { dryRun: true })).toBe('repairable');
-    expect(entities).toEqual(damaged);
-    for (const id of [...ids, 'added']) expect(await repair(world, id)).toBe('repaired');
+    const kinds = ['state changed', 'row unreadable', 'row deleted', 'event unreadable'] as const;
+    const world = await worldWith([...kinds, 'sound'], { regionsWithTwoProcesses: ['eu'] });
+    const right = dataOf(world, 'eu');
+    const all = [...kinds, 'row added'] as const;
+    for (const kind of all) damage(world, kind, kind, { earlier: rowOf(world, 'sound') });
+    const damaged = dataOf(world, 'eu');
+    for (const id of all) expect(await repair(world, id, { dryRun: true })).toBe('repairable');
+    expect(dataOf(world, 'eu')).toEqual(damaged);
+    for (const id of all) expect(await repair(world, id)).toBe('repaired');
     expect(await repair(world, 'sound')).toBe('sound');
-    expect(entities).toEqual(right);
+    expect(dataOf(world, 'eu').entities).toEqual(right.entities);
+    expect(await found(world, deep)).toEqual({});
   });
 
   it('replaces the wrong state in memory too', async () => {
     const world = await worldWith(['a']);
-    changeRow(world, 'eu', 'a', moreCount);
+    damage(world, 'a', 'state changed');
     await world.restart('eu');
     await like(world, 'us');
     await world.converged();
-    expect(await likesIn(world, 'eu')).toBe(10);
+    expect(await likesIn(world, 'eu')).toBe(93);
     expect(await repair(world, 'a')).toBe('repaired');
     await like(world, 'eu');
     expect(await likesIn(world, 'eu')).toBe(4);
   });
 
+  it.each(['row unreadable', 'row deleted'] as const)(
+    'lets the events continue that wait after: %s',
+    async (kind) => {
+      const world = await worldWith(['a']);
+      damage(world, 'a', kind);
+      await world.restart('eu');
+      await like(world, 'us');
+      await world.clock.advance(1_000);
+      expect(await found(world, shallow)).toEqual({ 'eu a': 'row' });
+      expect(await repair(world, 'a')).toBe('repaired');
+      await world.converged();
+      expect(await likesIn(world, 'eu')).toBe(3);
+    },
+  );
+
+  it('keeps a conflict open, so that a later write resolves it', async () => {
+    const world = await worldWith(['a']);
+    world.links.isolate('us', ['eu', 'ap']);
+    for (const region of ['us', 'eu']) await like(world, region, 'a', title(region));
+    world.links.healAll();
+    await world.converged();
+    damage(world, 'a', 'row deleted');
+    expect(await repair(world, 'a')).toBe('repaired');
+    await like(world, 'us', 'a', title('both'));
+    await world.converged();
+    const [us, eu] = ['us', 'eu'].map((region) =>
+      [...world.databases.get(region)!.conflicts.values()].map(({ resolutions }) => resolutions),
+    );
+    expect([eu?.length, eu]).toEqual([1, us]);
+  });
+
+  it('takes the copies of a retried command from the log, and replaces a damaged checkpoint', async () => {
+    const world = await worldWith([], { limits: { checkpointEvents: 8 } });
+    world.links.isolate('us', ['eu', 'ap']);
+    const mutationId = world.newMutationId('us');
+    await like(world, 'us', 'a', { mutationId });
+    for (let at = 0; at < 70; at += 1) await like(world, 'eu');
+    await like(world, 'eu', 'a', { mutationId, operations: [{ field: 'count', op: 'increment', by: 1 }] });
+    world.links.healAll();
+    await world.converged();
+    damage(world, 'a', 'row deleted');
+    expect(await found(world, shallow)).toEqual({ 'eu a': 'row' });
+    expect(await repair(world, 'a')).toBe('repaired');
+    expect(await likesIn(world, 'eu')).toBe(71);
+
+    const { checkpoints } = world.databases.get('eu')!;
+    await world.clock.until(() => checkpoints.get('likes/a')?.events === 72, 'eu has a checkpoint again');
+    const checkpoint = checkpoints.get('likes/a')!;
+    checkpoints.set('likes/a', { ...checkpoint, state: raiseCounter(checkpoint.state, 'count') });
+    expect(await found(world, deep)).toEqual({ 'eu a': 'row' });
+    expect(await repair(world, 'a')).toBe('repaired');
+    expect(await found(world, deep)).toEqual({});
+  });
+
   it('restores the log first, and takes only the event that the chain names', async () => {
     const world = await worldWith(['a'], { regions: ['ap', 'us', 'eu'] });
-    changeEvent(world, 'a', () => []);
-    lie(world, (response) =>
-      response.kind === 'stored'
-        ? { kind: 'stored', text: response.text!.replace('"by":1', '"by":7') }
-        : response,
-    );
+    damage(world, 'a', 'event deleted');
+    lie(world, false);
     expect(await repair(world, 'a')).toBe('repaired');
-    expect((await verify(world, { isDeep: true })).found).toEqual({});
+    world.changedResponses.clear();
+    expect(await found(world, deep)).toEqual({});
   });
 
   it('takes a base only if all other regions agree, or from the one that the operator names', async () => {
     const world = await worldWith(['a']);
     await deleteEvents(world, 'a');
-    damageBase(world, 'a');
-    lie(world, (response) =>
-      response.kind === 'examined' ? { ...response, entities: [{ replay: 'false' }] } : response,
+    damage(world, 'a', 'base and row changed');
+    world.changedResponses.set('ap', (_request, payload) =>
+      Buffer.from(
+        Buffer.from(payload)
+          .toString()
+          .replace(/(untilMillis\\":)0/, '$15'),
+      ),
     );
     expect(await repair(world, 'a')).toBe('refused');
     expect(await repair(world, 'a', { from: 'us' })).toBe('repaired');
     world.changedResponses.clear();
-    damageBase(world, 'a');
+    damage(world, 'a', 'base and row changed');
     expect(await repair(world, 'a')).toBe('repaired');
-    expect((await verify(world, { isDeep: true })).found).toEqual({});
+    expect(await found(world, deep)).toEqual({});
+  });
+
+  it('takes the base of the others in place of a damaged event that they have deleted', async () => {
+    const world = await worldWith(['a']);
+    await deleteEvents(world, 'a', ['us', 'ap']);
+    damage(world, 'a', 'event changed');
+    damage(world, 'a', 'state changed');
+    expect(await repair(world, 'a')).toBe('repaired');
+    expect(await found(world, { ...deep, type: 'likes', id: 'a' })).toEqual({});
+  });
+
+  it('takes no base that has erased values', async () => {
+    const world = await worldWith(['a']);
+    await deleteEvents(world, 'a');
+    await like(world, 'us', 'a', { kind: 'erase', operations: [] });
+    await world.converged();
+    const { bases } = world.databases.get('eu')!;
+    bases.set('likes/a', { ...bases.get('likes/a')!, state: 'unreadable' });
+    expect(await found(world, deep)).toEqual({ 'eu a': 'result' });
+    expect(await repair(world, 'a')).toBe('refused');
+  });
+
+  it('keeps a right row if one region confirms the replay of a damaged base, and another one does not', async () => {
+    const world = await worldWith(['a']);
+    await deleteEvents(world, 'a');
+    const right = rowOf(world, 'a');
+    for (const region of ['eu', 'ap']) damage(world, 'a', 'base and row changed', { region });
+    damage(world, 'a', 'earlier row', { earlier: right });
+    expect(await repair(world, 'a')).toBe('refused');
+    expect(rowOf(world, 'a')).toEqual(right);
+  });
+
+  it('changes no row for a region that sends false digests, events and bases', async () => {
+    const ids = ['based', 'lacking', 'sound'];
+    const world = await worldWith(ids);
+    await deleteEvents(world, 'based');
+    // Only ap can offer this event.
+    for (const region of ['us', 'eu']) damage(world, 'lacking', 'event changed', { region });
+    const before = ['us', 'eu'].map((region) => dataOf(world, region));
+    for (const liesAboutReplays of [false, true]) {
+      lie(world, liesAboutReplays);
+      const named = Object.keys(await found(world, deep)).filter((name) => !name.startsWith('ap'));
+      expect(named).toEqual(['eu lacking', 'us lacking']);
+      for (const region of ['us', 'eu']) for (const id of ids) await repair(world, id, {}, region);
+    }
+    world.changedResponses.set('ap', (_request, payload) => {
+      const response = decodeResponse(payload, testHashing);
+      const entities = [{ replay: 'false', cause: 'impure' as const }];
+      return response.kind === 'examined' ? encodeResponse({ ...response, entities }, testHashing) : payload;
+    });
+    for (const id of ['based', 'sound']) await repair(world, id);
+    expect(['us', 'eu'].map((region) => dataOf(world, region))).toEqual(before);
   });
 
   it('is refused to another region', async () => {

@@ -1,23 +1,42 @@
 import { hash } from 'node:crypto';
-import type { RegionClient } from '@atoll/client/admin';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { verify, type RegionClient } from '@atoll/client/admin';
 import { shownEverywhere } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 
 const perPage = 500;
+/** On a busy machine, a region can respond too late for one verification. */
+const verificationsMax = 3;
+const verificationPauseMillis = 500;
 
 /** The hash of each entity and conflict, by its name. */
 type Contents = ReadonlyMap<string, string>;
 
 /**
- * Reads all entities and conflicts of every region, after the regions have converged.
+ * Reads all entities and conflicts of every region, after the regions have converged. Then it runs `atoll verify --deep`.
  *
- * @returns the names of those that are not equal in all regions, such as `cart 42`
+ * @returns the names of those that are not equal in all regions, such as `cart 42`, and what the verification reports
  */
 export async function findDifferences(regions: readonly RegionClient[]): Promise<readonly string[]> {
   const all = await Promise.all(regions.map(contentsOf));
   const names = new Set(all.flatMap((contents) => [...contents.keys()]));
-  return [...names].filter((name) => all.some((contents) => contents.get(name) !== all[0]?.get(name)));
+  const unequal = [...names].filter((name) =>
+    all.some((contents) => contents.get(name) !== all[0]?.get(name)),
+  );
+  return [...unequal, ...(regions[0] ? await verifyDeeply(regions[0]) : [])];
+}
+
+async function verifyDeeply(region: RegionClient): Promise<readonly string[]> {
+  for (let count = 1; ; count += 1) {
+    const { outcome, findings, skipped } = await verify(region, { deep: true });
+    if (outcome !== 'incomplete')
+      return findings.map(
+        (one) => `atoll verify: ${one.type} ${one.id} in ${one.region}, cause ${one.cause}`,
+      );
+    if (count === verificationsMax) return [`atoll verify is incomplete: ${skipped.join('; ')}`];
+    await sleep(verificationPauseMillis);
+  }
 }
 
 async function contentsOf(region: RegionClient): Promise<Contents> {

@@ -18,7 +18,7 @@ export interface Expectations {
   readonly nonLinearizable?: AtMost;
   /** Acknowledged writes that a region does not have at the end. */
   readonly lostWrites?: number;
-  /** Entities and conflicts that are not equal in all regions at the end. It reads all data, so no other client may write. */
+  /** Entities and conflicts that are not equal in all regions at the end, and the findings of `atoll verify --deep`. It reads all data, so no other client may write. */
   readonly differences?: number;
   /** Streams in which a region has found two different events under one number. */
   readonly forks?: number;

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import { dotKey } from '@atoll/core/clocks/dot.js';
+import { undecidedReason, type EventLog } from '@atoll/engine/ports/event-log.js';
 import { cart, cursorRow, entityRow, otherActor, storedEvent, Writer } from './fixtures.js';
 
 type Opened = () => { readonly log: EventLog; readonly other: EventLog };
@@ -9,9 +10,10 @@ export function verificationContract(opened: Opened): void {
     const { log } = opened();
     const rows = [entityRow(cart('a')), { ...entityRow(cart('b')), value: null }, entityRow(cart('c'))];
     await (await Writer.of(log)).write({ entities: [...rows, entityRow({ type: 'profile', id: 'b' })] });
-    expect(await log.entityRows('cart', 'b', 10, 1_000)).toEqual(rows.slice(1));
-    expect(await log.entityRows('cart', '', 2, 1_000)).toEqual(rows.slice(0, 2));
-    expect(await log.entityRows('cart', '', 10, 1)).toEqual(rows.slice(0, 1));
+    expect(await log.entityRows('cart', 'b', { limit: 10, bytesMax: 1_000 })).toEqual(rows.slice(1));
+    expect(await log.entityRows('cart', '', { limit: 2, bytesMax: 1_000 })).toEqual(rows.slice(0, 2));
+    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1 })).toEqual(rows.slice(0, 1));
+    expect(await log.hasRows([cart('c'), cart('d'), cart('b')])).toEqual([true, false, true]);
   });
 
   test('reads events after a gap, and restores a missing and a damaged one', async () => {
@@ -21,12 +23,50 @@ export function verificationContract(opened: Opened): void {
     const events = [eventAt(1, 'wrong'), eventAt(3)];
     await (await Writer.of(log)).write({ events, cursors: [cursorRow(otherActor, 3)] });
     const range = { shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 100_000 };
-    expect((await log.eventRows(range)).map(({ seq }) => seq)).toEqual([1, 3]);
+    expect((await log.eventRows(range)).map(({ dot }) => dot.seq)).toEqual([1, 3]);
     for (const seq of [2, 1]) await log.restoreEvent(eventAt(seq));
     const hashes = [1, 2, 3].map((seq) => eventAt(seq).hash);
     expect((await log.eventRows(range)).map(({ hash }) => hash)).toEqual(hashes);
     expect((await log.entityEvents(cart('1'), 0, new Map())).map(({ hash }) => hash)).toEqual(hashes);
     expect(await log.entityEvents(cart('wrong'), 0, new Map())).toEqual([]);
+  });
+
+  test('returns bytes that are no event only as a row, and fails other reads with a code', async () => {
+    const { log } = opened();
+    const stored = storedEvent({ dot: { actor: otherActor, seq: 1 }, entity: cart('1') });
+    await (await Writer.of(log)).write({ events: [stored], cursors: [cursorRow(otherActor, 1)] });
+    await log.restoreEvent({ ...stored, bytes: Buffer.from('damaged') });
+    const range = { shard: 0, actor: otherActor, from: 1, limit: 1, bytesMax: 1 };
+    expect(await log.eventRows(range)).toMatchObject([{ bytes: Buffer.from('damaged') }]);
+    await expect(log.range(range)).rejects.toMatchObject({ code: 'internal' });
+  });
+
+  test('reads the events of several entities above their vectors, without undecided and discarded ones', async () => {
+    const { log } = opened();
+    const ids = ['1', '2', '1', '2', '1', '2', '3'];
+    const dotAt = (seq: number) => ({ actor: otherActor, seq });
+    await (
+      await Writer.of(log)
+    ).write({
+      events: [
+        ...ids.map((id, at) => storedEvent({ dot: dotAt(at + 1), entity: cart(id) })),
+        storedEvent({ dot: { actor: 'ap~c', seq: 1 }, entity: cart('1') }),
+      ],
+      discarded: [{ dot: dotAt(4), entity: cart('2'), epoch: '1.1', mutationId: 'm' }],
+      unapplied: [{ dot: dotAt(6), entity: cart('2'), state: 'pending', reason: undecidedReason }],
+    });
+    const wanted = [
+      { entity: cart('2'), shard: 0, above: new Map([['ap~c', 9]]) },
+      { entity: cart('1'), shard: 0, above: new Map([[otherActor, 1]]) },
+      { entity: cart('3'), shard: 1, above: new Map() },
+    ];
+    const read = async (limit: number, bytesMax: number) =>
+      (await log.entityEventRows(wanted, { limit, bytesMax }))
+        .map(({ entity, dot }) => `${entity.id} ${dotKey(dot)}`)
+        .sort();
+    expect(await read(10, 100_000)).toEqual(['1 ap~c:1', '1 us~other:3', '1 us~other:5', '2 us~other:2']);
+    expect(await read(3, 100_000)).toHaveLength(3);
+    expect(await read(10, 1)).toHaveLength(1);
   });
 
   test('replaces row and base only at the expected fence and base, and deletes the checkpoint', async () => {
@@ -47,21 +87,26 @@ export function verificationContract(opened: Opened): void {
     };
     expect(await log.replaceEntity({ ...change, fence: { ...fence, batch: fence.batch - 1 } })).toBe(false);
     expect(await log.replaceEntity({ ...change, baseBefore: '{}' })).toBe(false);
-    expect(await log.entityRows('cart', '', 10, 1_000)).toEqual([entityRow(entity)]);
+    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([entityRow(entity)]);
     expect(await log.replaceEntity(change)).toBe(true);
-    expect(await log.entityRows('cart', '', 10, 1_000)).toEqual([{ entity, shard: 0, ...row }]);
+    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
+      { entity, shard: 0, ...row },
+    ]);
     expect(await log.checkpoint(entity)).toBeUndefined();
     expect(
       await log.replaceEntity({ ...change, row: undefined, baseBefore: '{"base":1}', base: undefined }),
     ).toBe(true);
-    expect(await log.entityRows('cart', '', 10, 1_000)).toEqual([
+    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
       { entity, shard: 0, state: '', value: null },
     ]);
   });
 
-  test('keeps the records of verifications for all processes', async () => {
+  test('keeps the records of verifications for all processes, and replaces only the expected one', async () => {
     const { log, other } = opened();
-    for (const text of ['first', 'second']) await log.saveVerificationRecord('results', text);
+    expect(await log.replaceVerificationRecord('results', undefined, 'first')).toBe(true);
+    expect(await other.replaceVerificationRecord('results', undefined, 'lost')).toBe(false);
+    expect(await log.replaceVerificationRecord('results', 'first', 'second')).toBe(true);
+    expect(await other.replaceVerificationRecord('results', 'first', 'lost')).toBe(false);
     expect(await other.verificationRecord('results')).toBe('second');
     expect(await other.verificationRecord('background')).toBeUndefined();
   });

@@ -40,6 +40,8 @@ export class Observer {
    * then on only the checks at the end of the run apply.
    */
   isForked = false;
+  /** The run changes rows and events behind the regions, so commits are not checked any more. */
+  isDamaged = false;
   private readonly commits = new CommitChecks();
   private readonly strong: StrongChecks;
   private readonly guarantees: GuaranteeChecks;
@@ -75,7 +77,7 @@ export class Observer {
       const dots = events.map(({ event }) => dotKey(event.dot)).join(' ');
       world.note(`commit in ${memory.identity.region}: ${shard} ${dots}`);
     }
-    if (this.isForked) return;
+    if (this.isForked || this.isDamaged) return;
     this.check(() => {
       for (const part of parts) {
         this.commits.check(memory, part);

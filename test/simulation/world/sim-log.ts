@@ -41,6 +41,8 @@ export interface SimDatabase {
   /** Number of faults that keep the server down now. */
   outages: number;
   faults: CommitFaults;
+  /** Retention can neither read its marks nor delete events. */
+  holdsRetention?: boolean;
   readonly tally: (situation: string) => void;
   readonly newActor: () => string;
   /** Called after every commit, to check invariants. */
@@ -147,8 +149,11 @@ export class SimLog implements EventLog {
     this.call(() => this.inner.restoreEvent(...args));
   readonly replaceEntity: EventLog['replaceEntity'] = (...args) =>
     this.call(() => this.inner.replaceEntity(...args));
-  readonly saveVerificationRecord: EventLog['saveVerificationRecord'] = (...args) =>
-    this.call(() => this.inner.saveVerificationRecord(...args));
+  readonly hasRows: EventLog['hasRows'] = (...args) => this.call(() => this.inner.hasRows(...args));
+  readonly entityEventRows: EventLog['entityEventRows'] = (...args) =>
+    this.call(() => this.inner.entityEventRows(...args));
+  readonly replaceVerificationRecord: EventLog['replaceVerificationRecord'] = (...args) =>
+    this.call(() => this.inner.replaceVerificationRecord(...args));
   /** Draws no latency: each process reads it once a minute, which must not change the other random numbers of a run. */
   readonly verificationRecord: EventLog['verificationRecord'] = (name) => this.inner.verificationRecord(name);
   readonly listStates: EventLog['listStates'] = (...args) => this.call(() => this.inner.listStates(...args));
@@ -182,7 +187,7 @@ export class SimLog implements EventLog {
     this.deleting(args[0].shard, () => this.inner.deleteDiscarded(...args));
   readonly lastDeleted: EventLog['lastDeleted'] = (...args) =>
     this.afterDeletions(() => this.inner.lastDeleted(...args));
-  readonly marks: EventLog['marks'] = (...args) => this.call(() => this.inner.marks(...args));
+  readonly marks: EventLog['marks'] = (...args) => this.ofRetention(() => this.inner.marks(...args));
   readonly addMark: EventLog['addMark'] = (...args) => this.call(() => this.inner.addMark(...args));
   readonly entitiesIn: EventLog['entitiesIn'] = (...args) => this.call(() => this.inner.entitiesIn(...args));
   readonly retentionProgress: EventLog['retentionProgress'] = (...args) =>
@@ -198,7 +203,13 @@ export class SimLog implements EventLog {
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
 
   private deleting(shard: number, deletion: () => Promise<number>): Promise<number> {
-    return this.call(() => recordDeletion(this.connected.memory, shard, deletion));
+    return this.ofRetention(() => recordDeletion(this.connected.memory, shard, deletion));
+  }
+
+  private ofRetention<T>(work: () => Promise<T>): Promise<T> {
+    return this.call(() =>
+      this.database.holdsRetention ? Promise.reject(new LogUnavailable('retention is held')) : work(),
+    );
   }
 
   /** Draws no latency in a database that has all its events, so that the other random numbers of such a run stay as they are. */

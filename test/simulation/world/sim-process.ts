@@ -87,6 +87,7 @@ export interface SimProcessOptions {
   readonly network: MemoryNetwork;
   /** Changes what the process sends, if its region lies at the moment. */
   readonly liar: () => LyingRegion | undefined;
+  readonly changeResponse: (payload: Uint8Array) => Uint8Array;
   readonly telemetry: Telemetry;
   readonly timing: Timing;
   readonly mutationId: (region: string) => string;
@@ -143,7 +144,7 @@ export class SimProcess {
         request: (from, payload) =>
           this.serve(async () => {
             const response = await this.service.handlers.request(from, payload);
-            return options.liar()?.malformedCopy(response, readResponse) ?? response;
+            return options.liar()?.malformedCopy(response, readResponse) ?? options.changeResponse(response);
           }),
         relayHeartbeat: (heartbeat) =>
           this.life.runWhenActive(() => this.service.handlers.relayHeartbeat(heartbeat)),

@@ -13,6 +13,7 @@ import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryNetwork } from '@atoll/simulation/memory-peers.js';
 import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { faultyTypes } from '../verification/damage.js';
 import { Observer } from '../checks/observer.js';
 import { releases, typesOfRelease, type Release } from './entity-types.js';
 import type { LyingRegion } from './lying-region.js';
@@ -89,6 +90,9 @@ export class SimWorld {
   recordDuplication = 0;
   /** The region that invents events of others, if the run has one. */
   liar: LyingRegion | undefined;
+  /** Changes what regions respond to each other. */
+  changeResponse: ((region: string, payload: Uint8Array) => Uint8Array) | undefined;
+  private readonly faultyTypes = faultyTypes();
   private readonly sites = new Map<string, Site>();
   private readonly network: MemoryNetwork;
   private readonly processes = new Map<string, SimProcess>();
@@ -271,7 +275,10 @@ export class SimWorld {
     // The operator takes a release back if the process refuses to start with it.
     site.release =
       [site.release, ...releases].find((one) => database.memory.canRead(typesOfRelease[one])) ?? site.release;
-    const declared = typesOfRelease[site.release];
+    const declared = new Map([
+      ...typesOfRelease[site.release],
+      ...(this.shape.hasFaultyTypes ? this.faultyTypes : []),
+    ]);
     const types = this.shape.deletesEvents ? withHistoryDays(declared, this.shape) : declared;
     database.memory.declareTypes(types);
     this.processCount += 1;
@@ -290,6 +297,7 @@ export class SimWorld {
       clusters: this.clusters,
       network: this.network,
       liar: () => (this.liar?.region === region ? this.liar : undefined),
+      changeResponse: (payload) => this.changeResponse?.(region, payload) ?? payload,
       telemetry: this.telemetryOf(id),
       timing: this.shape.deletesEvents ? retentionTiming : simTiming,
       mutationId: (of) => this.mutationId(of),

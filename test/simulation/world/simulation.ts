@@ -18,6 +18,8 @@ import { withDeleted } from '../checks/deleted-events.js';
 import { checkErased, whyNotErased } from '../checks/erasure-checks.js';
 import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
 import { Pages } from '../pages/pages.js';
+import { DamagedRegions } from '../verification/damaged-regions.js';
+import { verifyMeanwhile, verifyUndamaged } from '../verification/verify-regions.js';
 import { Client, request } from './clients.js';
 import { causeDisasters } from './disasters.js';
 import { accounts, visitsField } from './entity-types.js';
@@ -80,7 +82,18 @@ export async function simulate(seed: number): Promise<SimulationResult> {
     world.note('all faults have ended');
     await complete(world, recover(run), Infinity);
     await complete(world, checkEnd(run), Infinity);
-    await complete(world, verifyDeeply(run), Infinity);
+    const verifier = random.pick(world.regions);
+    await complete(
+      world,
+      eventually(world, () => verifyUndamaged(world, verifier)),
+      Infinity,
+    );
+    if (swarm.has('repair')) {
+      const damaged = new DamagedRegions(world, swarm, random.branch('damage'), (whyNot) =>
+        eventually(world, whyNot),
+      );
+      await complete(world, damaged.run(), Infinity);
+    }
   } catch (error) {
     failure = error instanceof Error ? error : new Error(String(error));
     for (const line of world.databases.flatMap(describeShards)) world.note(line);
@@ -141,6 +154,7 @@ async function causeTrouble({ world, swarm, operator, history, pages, random }: 
     causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
     swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
     swarm.has('twin') && runTwin(world, random.branch('twin'), untilMillis),
+    swarm.has('repair') && verifyMeanwhile(world, random.branch('verifications'), untilMillis),
   ]);
 }
 
@@ -257,23 +271,6 @@ async function checkEnd(run: Run): Promise<void> {
       return missing && `the feed has not announced ${missing}`;
     });
   }
-}
-
-/** No false alarm: a deep verification of regions without damage finds nothing, and becomes complete. */
-async function verifyDeeply({ world, random }: Run): Promise<void> {
-  const region = random.pick(world.regions);
-  await eventually(world, async () => {
-    let after: string | undefined;
-    do {
-      const step = await request(world, region, (service) => service.verify({ isDeep: true, after }));
-      if (step === undefined || step instanceof OperatingError)
-        return `${region} cannot verify: ${String(step)}`;
-      check(step.findings.length === 0, `INV-4: a verification finds ${JSON.stringify(step.findings)}`);
-      if (step.skipped.length > 0) return `a verification is incomplete: ${step.skipped.join('; ')}`;
-      after = step.next;
-    } while (after !== undefined);
-    return undefined;
-  });
 }
 
 function whyNotExpired(world: SimWorld): string | undefined {

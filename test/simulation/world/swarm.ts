@@ -37,6 +37,8 @@ const featureShares = {
   erasures: 0.6,
   // Entities without a change are deleted after a few marks.
   expiry: 0.25,
+  // Verifications run all the time. At the end, rows, events and bases are damaged, and then repaired.
+  repair: 0.1,
 } as const;
 
 /** Only runs with `retention` have marks. */
@@ -63,6 +65,8 @@ export interface Shape {
   readonly expires?: boolean;
   /** With `deletesEvents`: every second type has no `historyDays`, so only erasures delete its events. */
   readonly keepsSomeEvents?: boolean;
+  /** All releases also declare `faultyTypes`. */
+  readonly hasFaultyTypes?: boolean;
 }
 
 /**
@@ -123,6 +127,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     deletesEvents: has('retention'),
     expires: has('expiry'),
     keepsSomeEvents: has('erasures'),
+    hasFaultyTypes: has('repair'),
     features: kept,
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],

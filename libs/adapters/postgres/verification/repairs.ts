@@ -1,6 +1,8 @@
+import type { ClientBase } from 'pg';
 import type { StoredEvent } from '@atoll/core/events/event.js';
 import type { EntityReplacement } from '@atoll/engine/ports/verification.js';
 import type { Connections } from '../connections.js';
+import { sqlStateOf } from '../failures.js';
 import type { Statement } from '../protocol/binary-query.js';
 
 /** Not fenced: the hash decides the content. The arrival of a missing event is lost, so it follows its predecessor. */
@@ -59,6 +61,7 @@ export function replaceEntity(
         [...key, shard, base.events, Buffer.from(base.state)],
       );
     await client.query(`delete from atoll.checkpoint where ${isOfEntity}`, key);
+    await deleteUnparsableRow(client, key);
     if (row)
       await client.query(
         `insert into atoll.entity (type, id, shard, state, value) values ($1, $2, $3, $4, $5)
@@ -68,4 +71,26 @@ export function replaceEntity(
     else await client.query('delete from atoll.entity where type = $1 and id = $2', key);
     return true;
   });
+}
+
+/** The class of SQL states for data that has not the expected form. */
+const dataException = '22';
+
+/**
+ * The triggers fail for a value that is no JSON, so the entries of the entity are still those of its last right value. No trigger
+ * fires for a change of the type, or for a row without one.
+ */
+async function deleteUnparsableRow(client: ClientBase, key: string[]): Promise<void> {
+  await client.query('savepoint parsing');
+  try {
+    await client.query(
+      'select atoll.parse_value(value) is null from atoll.entity where type = $1 and id = $2',
+      key,
+    );
+  } catch (error) {
+    if (!sqlStateOf(error)?.startsWith(dataException)) throw error;
+    await client.query('rollback to savepoint parsing');
+    await client.query(`update atoll.entity set type = '' where type = $1 and id = $2`, key);
+    await client.query(`delete from atoll.entity where type = ''`);
+  }
 }

@@ -1,9 +1,13 @@
+import { seqOf } from '@atoll/core/clocks/version-vector.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { EventRange } from '@atoll/engine/ports/event-log.js';
-import type { EventRow } from '@atoll/engine/ports/verification.js';
+import type { EventRow, EventsOfEntity, PageSize } from '@atoll/engine/ports/verification.js';
+import { readDot } from '../actors.js';
 import type { Connections } from '../connections.js';
-import { parametersOfRange, rangeStatement } from '../event-reads.js';
-import type { Statement } from '../protocol/binary-query.js';
+import { isNotDiscarded, isNotUndecided, parametersOfRange, rangeStatement } from '../event-reads.js';
+import { writeInt8Array, writeTextArray } from '../protocol/binary-array.js';
+import type { ParameterWriter, Row, Statement } from '../protocol/binary-query.js';
 
 /** The first ids of both tables, so that neither is read further than a page. */
 const readEntityRows: Statement = {
@@ -32,8 +36,7 @@ export async function entityRows(
   connections: Connections,
   type: string,
   from: string,
-  limit: number,
-  bytesMax: number,
+  { limit, bytesMax }: PageSize,
 ): Promise<readonly EntityRow[]> {
   const rows = await connections.runBinary(readEntityRows, [
     (to) => to.text(type, 'utf8'),
@@ -49,21 +52,105 @@ export async function entityRows(
   }));
 }
 
+const findRows: Statement = {
+  name: 'atoll_has_rows',
+  text: `
+    select wanted.at from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
+    where exists (select from atoll.entity where type = wanted.type and id = wanted.id offset 0)`,
+  binaryColumns: [false],
+};
+
+export async function hasRows(
+  connections: Connections,
+  entities: readonly EntityRef[],
+): Promise<readonly boolean[]> {
+  const rows = await connections.runBinary(findRows, parametersOfEntities(entities));
+  const found = new Set(rows.map(([at]) => Number(at) - 1));
+  return entities.map((_entity, at) => found.has(at));
+}
+
+function parametersOfEntities(entities: readonly EntityRef[]): readonly ParameterWriter[] {
+  return [
+    (to) =>
+      writeTextArray(
+        to,
+        entities.map(({ type }) => type),
+      ),
+    (to) =>
+      writeTextArray(
+        to,
+        entities.map(({ id }) => id),
+      ),
+  ];
+}
+
 /** Bytes that are not UTF-8 arrive changed, and so do not have their hash either. */
-const readEventRows = rangeStatement(
-  'atoll_event_rows',
-  `event.seq, event.entity_type, event.entity_id, event.bytes, encode(event.hash, 'hex')`,
-  [false, false, false, true, false],
-);
+const eventRowColumns = `event.seq, event.entity_type, event.entity_id, event.bytes, encode(event.hash, 'hex')`;
+const eventRowBinaryColumns = [false, false, false, true, false];
+
+function readEventRow(actor: unknown, [seq, type, id, text, hash]: Row): EventRow {
+  const entity = { type: type as string, id: id as string };
+  return { dot: readDot(actor, seq), entity, bytes: Buffer.from(text as string), hash: hash as string };
+}
+
+const readEventRows = rangeStatement('atoll_event_rows', eventRowColumns, eventRowBinaryColumns);
 
 export async function eventRows(connections: Connections, range: EventRange): Promise<readonly EventRow[]> {
   const rows = await connections.runBinary(readEventRows, parametersOfRange(range));
-  return rows.map(([seq, type, id, text, hash]) => ({
-    seq: Number(seq),
-    entity: { type: type as string, id: id as string },
-    bytes: Buffer.from(text as string),
-    hash: hash as string,
-  }));
+  return rows.map((row) => readEventRow(range.actor, row));
+}
+
+/**
+ * One range of the index for each entity and actor, as in `atoll_entity_events`. The outer limit ends the loops, because nothing is
+ * sorted before it. `$4` has the actors that any vector names, and `$5` the sequence numbers of each entity for these.
+ */
+const readEntityEventRows: Statement = {
+  name: 'atoll_entity_event_rows',
+  text: `
+    select ${eventRowColumns}, event.name
+    from (
+      select page.*, sum(octet_length(bytes)) over (rows unbounded preceding) - octet_length(bytes) as before
+      from (
+        select event.*, actor.name
+        from unnest($1::text[], $2::text[], $3::int8[]) with ordinality as wanted (type, id, shard, at)
+        cross join atoll.actor
+        cross join lateral (
+          select event.seq, event.entity_type, event.entity_id, event.bytes, event.hash from atoll.event
+          where hashtextextended(event.entity_type || E'\\n' || event.entity_id, 0)
+              = hashtextextended(wanted.type || E'\\n' || wanted.id, 0)
+            and event.entity_type = wanted.type and event.entity_id = wanted.id and event.shard + 0 = wanted.shard
+            and event.actor = actor.id
+            and event.seq > coalesce(($5::int8[])[(wanted.at - 1) * cardinality($4::text[]) + array_position($4::text[], actor.name)], 0)
+            and ${isNotDiscarded} and ${isNotUndecided}
+          order by event.seq limit $6::int8
+        ) as event
+        limit $6::int8
+      ) as page
+    ) as event
+    where before = 0 or before < $7::int8`,
+  binaryColumns: [...eventRowBinaryColumns, false],
+};
+
+export async function entityEventRows(
+  connections: Connections,
+  wanted: readonly EventsOfEntity[],
+  { limit, bytesMax }: PageSize,
+): Promise<readonly EventRow[]> {
+  const actors = [...new Set(wanted.flatMap(({ above }) => [...above.keys()]))];
+  const seqs = wanted.flatMap(({ above }) => actors.map((actor) => seqOf(above, actor)));
+  const rows = await connections.runBinary(readEntityEventRows, [
+    ...parametersOfEntities(wanted.map(({ entity }) => entity)),
+    (to) =>
+      writeInt8Array(
+        to,
+        wanted.map(({ shard }) => shard),
+      ),
+    (to) => writeTextArray(to, actors),
+    (to) => writeInt8Array(to, seqs),
+    (to) => to.int64(limit),
+    (to) => to.int64(bytesMax),
+  ]);
+  return rows.map((row) => readEventRow(row.at(-1), row));
 }
 
 const readRecord: Statement = {
@@ -77,12 +164,18 @@ export async function record(connections: Connections, name: string): Promise<st
 }
 
 const upsertRecord: Statement = {
-  name: 'atoll_save_verification_record',
+  name: 'atoll_replace_verification_record',
   text: `
-    insert into atoll.setting (name, value) values ('verification_' || $1::text, $2)
-    on conflict (name) do update set value = excluded.value`,
+    insert into atoll.setting (name, value) values ('verification_' || $1::text, $3::text)
+    on conflict (name) do update set value = excluded.value where setting.value = $2::text
+    returning 1`,
 };
 
-export async function saveRecord(connections: Connections, name: string, text: string): Promise<void> {
-  await connections.run(upsertRecord, [name, text]);
+export async function replaceRecord(
+  connections: Connections,
+  name: string,
+  before: string | undefined,
+  text: string,
+): Promise<boolean> {
+  return (await connections.run(upsertRecord, [name, before ?? null, text])).length > 0;
 }

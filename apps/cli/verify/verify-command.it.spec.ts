@@ -1,0 +1,274 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
+import { z } from 'zod';
+import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import { connectAtoll, type AtollClient } from '@atoll/client';
+import {
+  awaitConvergence,
+  createRegionClient,
+  readLastVerification,
+  type RegionClient,
+  type VerificationResult,
+} from '@atoll/client/admin';
+import { counter, custom, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
+import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
+import { buildProgram } from '../program.js';
+import { exitCodes } from '../terminal/exit.js';
+
+let calls = 0;
+const wordOf = (name: string, apply: (value: string, word: string) => string) =>
+  custom<string, string, { op: 'put'; value: string }>({
+    name,
+    version: 1,
+    operations: ['put'],
+    initial: '',
+    samples: [{ op: 'put', value: 'a' }],
+    decide: (_value, { value }) => ({ change: value as string }),
+    apply,
+  });
+const declaration = defineAtoll({
+  entities: {
+    item: entity({
+      fields: { count: counter(), title: lastWriterWins(z.string()) },
+      indexes: { byCount: { by: ['count'] } },
+    }),
+    ordered: entity({ fields: { word: wordOf('append', (value, word) => value + word) } }),
+    impure: entity({ fields: { word: wordOf('stamp', () => String((calls += 1))) } }),
+  },
+});
+
+const names = ['us', 'eu', 'ap'] as const;
+type Region = (typeof names)[number];
+const increment = { field: 'count', op: 'increment', by: 1 } as const;
+
+const databases = {} as Record<Region, OwnDatabase>;
+const urls = {} as Record<Region, string>;
+const logs: PostgresEventLog[] = [];
+let servers: MemoryApiServers;
+let admins: RegionClient[] = [];
+const clients = {} as Record<Region, AtollClient<typeof declaration>>;
+
+async function listen(region: Region): Promise<void> {
+  urls[region] = (await servers.listen(region)).base;
+  clients[region]?.close();
+  clients[region] = connectAtoll<typeof declaration>({
+    regions: { [region]: urls[region] },
+    nearest: region,
+  });
+  for (const admin of admins) admin.close();
+  admins = Object.entries(urls).map(([name, url]) => createRegionClient({ region: name, url }));
+  await vi.waitUntil(
+    () => admins.find((admin) => admin.region === region)?.isReady(),
+    apiServerStartMillisMax,
+  );
+}
+
+beforeAll(async () => {
+  const stack = inject('devStack');
+  for (const region of names) databases[region] = await OwnDatabase.create(stack, stack.regions[0]!.region);
+  servers = await MemoryApiServers.onPostgres(
+    { us: declaration, eu: declaration, ap: declaration },
+    async (options) => {
+      const log = await openPostgresEventLog({ ...options, url: databases[options.region as Region].url });
+      logs.push(log);
+      return log;
+    },
+  );
+  for (const region of names) await listen(region);
+});
+afterAll(async () => {
+  for (const client of [...admins, ...Object.values(clients)]) client.close();
+  await servers?.stop();
+  await Promise.all(logs.map((log) => log.close()));
+  for (const database of Object.values(databases)) await database.drop();
+});
+
+async function atoll(...args: string[]): Promise<{ readonly code: number; readonly out: string }> {
+  const result = { code: -1, out: '' };
+  const print = (text: string): void => void (result.out += text);
+  const program = buildProgram({
+    streams: { out: print, err: () => undefined },
+    signalExitCode: () => undefined,
+    onExit: (code) => (result.code = code),
+  });
+  const endpoints = names.map((region) => `${region}=${urls[region]}`);
+  await program.parseAsync(['verify', ...args, '--endpoint', ...endpoints], { from: 'user' });
+  return result;
+}
+
+const converged = async (): Promise<void> =>
+  expect(await awaitConvergence(admins, apiServerStartMillisMax)).toEqual([]);
+const sql = (region: Region, statement: string) => execute(databases[region].url, statement);
+const replaced = (column: string, pattern: string, by: string): string =>
+  `convert_to(regexp_replace(convert_from(${column}, 'UTF8'), '${pattern}', '${by}'), 'UTF8')`;
+const raisedState = replaced('state', String.raw`("count":\{"[^"]+":\[)1`, String.raw`\18`);
+const raised = `state = ${raisedState}, value = ${replaced('value', '"count":2', '"count":9')}`;
+const raisedEvent = replaced('bytes', '"by":1', '"by":7');
+const inRow = (change: string) => (id: string) => `update atoll.entity set ${change} where id = '${id}'`;
+const deleteRow = (id: string) => `delete from atoll.entity where id = '${id}'`;
+const isFirstEvent = (id: string) =>
+  `entity_id = '${id}' and actor = (select id from atoll.actor where name like 'us~%')`;
+const inEvent = (change: string) => (id: string) =>
+  `update atoll.event set ${change} where ${isFirstEvent(id)}`;
+
+/** By id: the cause, and the statement that eu executes. All regions execute those that begin with `all`. */
+const damages: Readonly<Record<string, readonly [string, (id: string) => string]>> = {
+  state: ['row', inRow(raised)],
+  timestamp: ['row', inRow(`state = ${replaced('state', String.raw`\[1(\d{12})`, String.raw`[2\1`)}`)],
+  version: ['row', inRow(`state = ${replaced('state', String.raw`("seen":\{"[^"]+":)`, String.raw`\199`)}`)],
+  value: ['row', inRow(`value = ${replaced('value', '"count":2', '"count":9')}`)],
+  unreadable: ['row', inRow('state = substr(state, 2)')],
+  // As a disk does it: no trigger fires.
+  'no-json': [
+    'row',
+    (id) =>
+      `alter table atoll.entity disable trigger user; ${inRow(`value = '\\xff'`)(id)}; alter table atoll.entity enable trigger user`,
+  ],
+  deleted: ['row', deleteRow],
+  earlier: ['row', inRow('(state, value) = (select state, value from earlier)')],
+  added: ['row', (id) => `insert into atoll.entity select shard, type, '${id}', state, value from earlier`],
+  'all-changed': ['row', inRow(raised)],
+  'all-deleted': ['row', deleteRow],
+  'event-deleted': ['log', (id) => `delete from atoll.event where ${isFirstEvent(id)}`],
+  'event-changed': ['log', inEvent(`bytes = ${raisedEvent}`)],
+  'event-unreadable': ['log', inEvent(`bytes = '\\xff' || bytes`)],
+  'event-rehashed': ['log', inEvent(`bytes = ${raisedEvent}, hash = sha256(${raisedEvent})`)],
+  base: ['result', (id) => `update atoll.base set state = ${raisedState}; ${inRow(raised)(id)}`],
+  busy: ['row', inRow(raised)],
+};
+const written = Object.keys(damages).filter((id) => id !== 'added');
+
+/** What retention makes of the entity `base`. */
+const deleteEvents = `
+  insert into atoll.base (events, shard, entity_type, entity_id, state)
+  select 2, shard, type, id, convert_to(format('{"known":%s,"state":%s,"untilMillis":0}', atoll.parse_value(state) -> 'seen', convert_from(state, 'UTF8')), 'UTF8')
+  from atoll.entity where id = 'base';
+  with deleted as (delete from atoll.event where entity_id = 'base' returning *)
+  insert into atoll.last_deleted (seq, until_millis, shard, actor, entity_type) select seq, 0, shard, actor, entity_type from deleted`;
+
+/** Repeats the command if a region has responded too late, which happens on a busy machine. */
+async function completely(...args: string[]): ReturnType<typeof atoll> {
+  const result = await atoll(...args);
+  return /not compared|not respond|owner/.test(result.out) ? completely(...args) : result;
+}
+
+async function findings(): Promise<Readonly<Record<string, string>>> {
+  const { code, out } = await completely('--deep', '--output', 'json');
+  const result = JSON.parse(out) as VerificationResult;
+  expect([code, result.skipped]).toEqual([
+    result.findings.length > 0 ? exitCodes.failedCheck : exitCodes.ok,
+    [],
+  ]);
+  return Object.fromEntries(
+    result.findings.map(({ region, type, id, cause }) => [`${region} ${type}/${id}`, cause]),
+  );
+}
+
+it('names each kind of damage in Postgres under load, and repairs all but a policy that is not pure', async () => {
+  await Promise.all(
+    written.map((id) =>
+      clients.us.session().item.change(id, [increment, { field: 'title', op: 'set', value: id }]),
+    ),
+  );
+  await converged();
+  await sql('eu', `create table earlier as select * from atoll.entity where id = 'earlier'`);
+  await Promise.all(written.map((id) => clients.ap.session().item.change(id, increment)));
+  await converged();
+  for (const region of names) await sql(region, deleteEvents);
+  expect(await findings()).toEqual({});
+
+  servers.links.isolate('us', ['eu', 'ap']);
+  for (const region of ['us', 'eu'] as const)
+    await clients[region].session().ordered.change('a', { field: 'word', op: 'put', value: region });
+  servers.links.healAll();
+  await clients.us.session().impure.change('a', { field: 'word', op: 'put', value: 'a' });
+  await converged();
+  const expected: Record<string, string> = {};
+  for (const region of names) expected[`${region} impure/a`] = 'impure';
+  for (const [id, [cause, statement]] of Object.entries(damages))
+    for (const region of id.startsWith('all') ? names : (['eu'] as const)) {
+      await sql(region, statement(id));
+      expected[`${region} item/${id}`] = cause;
+    }
+  // Otherwise eu has the right state of `busy` in memory, and stores it again.
+  await servers.restart('eu', declaration);
+  await listen('eu');
+
+  let isWriting = true;
+  const acknowledged = { busy: 2, other: 0 };
+  const load = names.map(async (region, at) => {
+    for (const id = at === 2 ? 'other' : 'busy'; isWriting; await sleep(20)) {
+      await clients[region].session().item.change(id, increment);
+      acknowledged[id] += 1;
+    }
+  });
+  const ofOrder = (found: Readonly<Record<string, string>>, isWanted: boolean) =>
+    Object.fromEntries(Object.entries(found).filter(([name]) => name.includes('ordered') === isWanted));
+  try {
+    const found = await findings();
+    expect(ofOrder(found, false)).toEqual(expected);
+    expect(new Set(Object.values(ofOrder(found, true)))).toEqual(new Set(['order']));
+
+    expect(await completely('--deep', '--repair')).toMatchObject({
+      code: exitCodes.failedCheck,
+      out: expect.stringMatching(/item\/state in eu: row .*: repairable/) as string,
+    });
+    expect(await findings()).toEqual(found);
+    const { code, out } = await completely('--deep', '--repair', '--apply');
+    expect([code, out]).toEqual([
+      exitCodes.failedCheck,
+      expect.stringMatching(/impure\/a in eu: impure .*: refused/),
+    ]);
+    expect(await findings(), out).toEqual(
+      Object.fromEntries(names.map((region) => [`${region} impure/a`, 'impure'])),
+    );
+  } finally {
+    isWriting = false;
+    await Promise.all(load);
+  }
+  await converged();
+
+  const cold = written.filter((id) => id !== 'busy').sort();
+  for (const region of names) {
+    const { item } = clients[region].session();
+    const counts = await Promise.all(['busy', 'other'].map(async (id) => (await item.read(id)).value?.count));
+    expect(counts).toEqual([acknowledged.busy, acknowledged.other]);
+    const withCount = async (count: number) =>
+      (await item.query('byCount', { where: { count }, limit: 100 })).entities
+        .map(({ id }) => id)
+        .filter((id) => id !== 'other' && id !== 'busy');
+    expect([await withCount(1), await withCount(2), await withCount(9)]).toEqual([[], cold, []]);
+  }
+  const audited = servers
+    .at('eu')
+    .audited.filter(({ target, outcome }) => target['id'] === 'state' && outcome === 'done');
+  expect([audited[0], audited.at(-1)]).toMatchObject([
+    { action: 'Repair', dryRun: true },
+    { action: 'Repair', dryRun: false },
+  ]);
+  expect(await completely('item')).toEqual({
+    code: exitCodes.ok,
+    out: `equal: ${written.length + 1} entities compared\n`,
+  });
+  for (const region of names) expect(servers.at(region).reported).toEqual([]);
+});
+
+it.each([[['--apply']], [['--from', 'us']], [['other']]])('refuses %j', async (args) => {
+  expect((await atoll(...args)).code).toBe(exitCodes.usage);
+});
+
+it('says "incomplete" while the first region is down, and keeps the time of the last complete verification', async () => {
+  const eu = admins.find(({ region }) => region === 'eu')!;
+  await completely('--region', 'eu');
+  const { completeAt } = await readLastVerification(eu);
+  expect(completeAt).not.toBeNull();
+  await servers.stopRegion('us');
+  const { code, out } = await atoll('item');
+  expect([code, out]).toEqual([
+    exitCodes.notConverged,
+    expect.stringMatching(/^us was not compared: .*\nincomplete: /s),
+  ]);
+  await atoll();
+  expect(await readLastVerification(eu)).toMatchObject({ completeAt, last: { complete: false } });
+});

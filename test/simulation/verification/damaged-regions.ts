@@ -1,0 +1,345 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { withDescriptions } from '@atoll/core/entity/known-types.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
+import type { FieldOperation } from '@atoll/engine/ports/service.js';
+import type { Cause, Finding } from '@atoll/engine/ports/verification.js';
+import { testHashing } from '@atoll/simulation/memory-auth.js';
+import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { check, whyNotQuiet } from '../checks/commit-checks.js';
+import { request } from '../world/clients.js';
+import { typesOfRelease, visitsField } from '../world/entity-types.js';
+import { causeFaults } from '../world/faults.js';
+import type { SimWorld } from '../world/sim-world.js';
+import type { Swarm } from '../world/swarm.js';
+import { damages, lastEventOf, raiseCounter, type DamageKind } from './damage.js';
+import { falseResponse } from './false-responses.js';
+import { command, verifyRegions } from './verify-regions.js';
+
+type Eventually = (whyNot: () => Promise<string | undefined> | string | undefined) => Promise<void>;
+
+interface Planned {
+  readonly kind: DamageKind;
+  readonly entity: EntityRef;
+  readonly isEverywhere?: true;
+}
+
+const visit: FieldOperation = { field: visitsField, op: 'increment', by: 1 };
+const busy: EntityRef = { type: 'likes', id: 'busy' };
+const ordered: EntityRef = { type: 'ordered', id: 'a' };
+const impure: EntityRef = { type: 'impure', id: 'a' };
+
+/** Damage that fits an entity of any type. */
+const anyDamage: readonly Omit<Planned, 'entity'>[] = [
+  { kind: 'state changed' },
+  { kind: 'version raised' },
+  { kind: 'value changed' },
+  { kind: 'row unreadable' },
+  { kind: 'row deleted' },
+  { kind: 'earlier row' },
+  { kind: 'state changed', isEverywhere: true },
+  { kind: 'row deleted', isEverywhere: true },
+  { kind: 'event deleted' },
+  { kind: 'event changed' },
+  { kind: 'event unreadable' },
+  { kind: 'event and hash changed' },
+];
+
+/**
+ * The last part of a run with `repair`. It damages the entities that clients have used, and further ones. While another entity is
+ * written all the time, a verification must name exactly these, and repairs must leave only the policy that is not pure.
+ */
+export class DamagedRegions {
+  /** By region and entity: what a verification must name. */
+  private readonly causes = new Map<string, Cause>();
+  /** By entity and part: the right text, and the damaged ones. */
+  private readonly allowed = new Map<string, string[]>();
+  private isWriting = true;
+  private busyWrites = 0;
+
+  constructor(
+    private readonly world: SimWorld,
+    private readonly swarm: Swarm,
+    private readonly random: SeededRandom,
+    private readonly eventually: Eventually,
+  ) {}
+
+  async run(): Promise<void> {
+    const { world, random } = this;
+    // Otherwise the others would soon delete their copies of a damaged event, which changes its cause.
+    for (const region of world.regions) world.database(region).holdsRetention = true;
+    world.observer.isDamaged = true;
+    const planned = this.plan();
+    const earlier = await this.writeVictims(planned);
+    const writers = world.regions.map((region) => this.writeBusy(region, random.branch(`writer ${region}`)));
+    await this.eventually(() =>
+      world.databases.every(({ entities }) => entities.has(entityKey(busy)))
+        ? undefined
+        : 'the load has not begun',
+    );
+    for (const one of planned) this.plant(one, earlier.get(entityKey(one.entity))!);
+    // Its owner has the right state in memory, and would store it again.
+    const restarted = this.plant({ kind: 'state changed', entity: busy }, undefined);
+    for (const process of world.processesOf(restarted)) process.crash();
+    await this.eventually(() =>
+      world.processesOf(restarted).some(({ service }) => !service.refusal)
+        ? undefined
+        : `${restarted} does not serve`,
+    );
+    const findings = await this.verifyCompletely();
+    this.checkNamed(findings);
+    const faults = random.chance(0.3) && causeFaults(world, random.branch('faults'), 1_000);
+    await Promise.all([faults, this.repairBesideLiar(findings)]);
+    this.checkNotWorse(planned);
+    await this.eventually(() => this.repairRest());
+    this.isWriting = false;
+    await Promise.all(writers);
+    await this.eventually(() => whyNotQuiet(world.databases));
+    this.checkRepaired(planned);
+  }
+
+  private plan(): readonly Planned[] {
+    const { world, swarm, random } = this;
+    // Regions write to entities with leases by themselves, and a write that is decided on a wrong row stays.
+    const used = [...new Map(swarm.entities.map((entity) => [entityKey(entity), entity])).values()].filter(
+      ({ type }) => type !== 'ticket',
+    );
+    const withBase = used.find((entity) => {
+      const key = entityKey(entity);
+      const [base = '', ...others] = world.databases.map(({ bases }) => bases.get(key)?.state);
+      // A later delete would take the damage away.
+      const hasAllEvents = ({ bases, entities }: MemoryDatabase): boolean =>
+        entities.get(key)!.state.includes(`"events":${bases.get(key)!.events},`);
+      return (
+        raiseCounter(base, visitsField) !== base &&
+        others.every((other) => other === base) &&
+        hasAllEvents(world.databases[0]!)
+      );
+    });
+    const left = used.filter((entity) => entity !== withBase);
+    const first = random.between(0, anyDamage.length - 1);
+    return [
+      ...anyDamage.map((damage, at) => ({
+        ...damage,
+        entity: left[(first + at) % anyDamage.length] ?? { type: 'cart', id: `cold${at}` },
+      })),
+      { kind: 'timestamp changed', entity: { type: 'cart', id: 'stamped' } },
+      { kind: 'row added', entity: { type: 'cart', id: 'added' } },
+      ...(withBase ? [{ kind: 'base and row changed', entity: withBase } as const] : []),
+    ];
+  }
+
+  /** @returns by entity, its row before the last write */
+  private async writeVictims(planned: readonly Planned[]): Promise<ReadonlyMap<string, EntityRow>> {
+    const { world, random } = this;
+    const written = planned.filter(({ kind }) => kind !== 'row added');
+    const writeAll = async (): Promise<void> => {
+      await Promise.all(
+        written.map(({ kind, entity }) => {
+          const stamps = kind === 'timestamp changed' ? [{ field: 'coupon', op: 'set', value: 'a' }] : [];
+          return this.write(random.pick(world.regions), entity, [visit, ...stamps]);
+        }),
+      );
+      await this.eventually(() => whyNotQuiet(world.databases));
+    };
+    const put = (region: string, entity: EntityRef) =>
+      this.write(region, entity, [{ field: 'word', op: 'put', value: region }]);
+    await Promise.all([
+      ...world.regions.map((region) => put(region, ordered)),
+      put(random.pick(world.regions), impure),
+    ]);
+    await writeAll();
+    const earlier = new Map(world.databases[0]!.entities);
+    await writeAll();
+    return earlier.set('cart/added', earlier.get('cart/stamped')!);
+  }
+
+  /** Repeats the command until it is acknowledged. */
+  private async write(
+    region: string,
+    entity: EntityRef,
+    operations: readonly FieldOperation[],
+  ): Promise<void> {
+    const mutationId = this.world.mutationId(region);
+    await this.eventually(async () => {
+      const outcome = await request(this.world, region, (service) =>
+        service.submit({ entity, kind: 'update', operations, mutationId }, { maxWaitMillis: 1_000 }),
+      );
+      return outcome && !(outcome instanceof OperatingError)
+        ? undefined
+        : `${region} refuses a write of ${entityKey(entity)}: ${String(outcome)}`;
+    });
+  }
+
+  /** No command is sent to two regions: its second copy would rebuild the row. */
+  private async writeBusy(region: string, random: SeededRandom): Promise<void> {
+    const { world } = this;
+    for (; this.isWriting; await world.pause(random.between(10, 150) * world.regions.length)) {
+      await this.write(region, busy, [visit]).catch(world.fail);
+      this.busyWrites += 1;
+    }
+  }
+
+  /** @returns the region */
+  private plant({ kind, entity, isEverywhere }: Planned, earlier: EntityRow | undefined): string {
+    const { world, random } = this;
+    const { cause, plant } = damages[kind];
+    const key = entityKey(entity);
+    // A region that lacks its own last event takes that for a restore (PROTOCOL §9).
+    const creator = cause === 'log' ? regionOf(lastEventOf(world.databases[0]!, entity).actor) : '';
+    const region = random.pick(world.others(creator));
+    const allow = (database: MemoryDatabase): void => {
+      for (const [part, text] of partsOf(database, key))
+        this.allowed.set(part, [...(this.allowed.get(part) ?? []), text]);
+    };
+    for (const one of isEverywhere ? world.regions : [region]) {
+      const database = world.database(one).memory;
+      const type = withDescriptions(typesOfRelease.second, [...database.types.values()]).get(entity.type)!;
+      allow(database);
+      plant({ database, entity, type, field: visitsField, earlier: earlier! });
+      allow(database);
+      this.causes.set(`${one} ${key}`, cause);
+      world.note(`damage in ${one}: ${key}, ${kind}`);
+    }
+    world.tally(kind);
+    return region;
+  }
+
+  private async verifyCompletely(): Promise<readonly Finding[]> {
+    let found: readonly Finding[] = [];
+    await this.eventually(async () => {
+      const { findings, whyIncomplete } = await verifyRegions(
+        this.world,
+        this.random.pick(this.world.regions),
+        true,
+      );
+      found = findings;
+      return whyIncomplete;
+    });
+    return found;
+  }
+
+  private checkNamed(findings: readonly Finding[]): void {
+    const { regions, databases } = this.world;
+    const named = new Map(
+      findings.map(({ region, entity, cause }) => [`${region} ${entity && entityKey(entity)}`, cause]),
+    );
+    const wanted = new Map(this.causes);
+    for (const region of regions) wanted.set(`${region} ${entityKey(impure)}`, 'impure');
+    // One of the orders may be that of a replay.
+    const inOrder = [...named].filter(
+      ([name, cause]) => name.endsWith(entityKey(ordered)) && cause === 'order',
+    );
+    const words = new Set(databases.map(({ entities }) => entities.get(entityKey(ordered))?.value));
+    check(
+      inOrder.length >= words.size - 1,
+      `§18: ${words.size} orders, and ${inOrder.length} regions are named`,
+    );
+    for (const [name, cause] of inOrder) wanted.set(name, cause);
+    for (const name of new Set([...named.keys(), ...wanted.keys()]))
+      check(
+        named.get(name) === wanted.get(name),
+        `§18: ${name} is named as ${named.get(name)}, expected ${wanted.get(name)}`,
+      );
+  }
+
+  /** In most runs, one region sends false responses meanwhile. */
+  private async repairBesideLiar(findings: readonly Finding[]): Promise<void> {
+    const { world, random } = this;
+    const liar = random.chance(0.7) ? random.pick(world.regions) : '';
+    const lies = { field: visitsField, liesAboutReplays: random.chance(0.3) };
+    world.note(`false responses of ${liar || 'no region'}`);
+    world.changeResponse = (region, payload) => (region === liar ? falseResponse(payload, lies) : payload);
+    await this.repair(findings);
+    world.changeResponse = undefined;
+  }
+
+  /** The regions repair at the same time, each one entity after another. */
+  private async repair(findings: readonly Finding[]): Promise<void> {
+    const { world } = this;
+    const repairIn = async (region: string): Promise<void> => {
+      for (const { entity, event } of findings.filter((finding) => finding.region === region)) {
+        const events = event === undefined ? [] : [event];
+        const result = await command(world, region, (service) =>
+          service.repair({ entity, events, from: undefined, dryRun: false }),
+        );
+        world.note(
+          `repair of ${entity && entityKey(entity)} in ${region}: ${result instanceof Error ? result.message : JSON.stringify(result)}`,
+        );
+      }
+    };
+    await Promise.all(world.regions.map(repairIn));
+  }
+
+  /** @returns what a verification has still found */
+  private async repairRest(): Promise<string | undefined> {
+    const left = (await this.verifyCompletely()).filter(({ cause }) => cause !== 'impure');
+    if (left.length === 0) return undefined;
+    await this.repair(left);
+    return `repairs leave ${JSON.stringify(left)}`;
+  }
+
+  private checkNotWorse(planned: readonly Planned[]): void {
+    for (const { region, part, text } of this.partsOfAll(planned))
+      check(
+        this.allowed.get(part)!.includes(text),
+        `§18: a repair has damaged ${part} in ${region}: ${text}`,
+      );
+  }
+
+  private checkRepaired(planned: readonly Planned[]): void {
+    for (const { region, part, text } of this.partsOfAll(planned))
+      check(this.allowed.get(part)![0] === text, `§18: ${part} is not repaired in ${region}: ${text}`);
+    for (const { entities, identity } of this.world.databases) {
+      const { value } = entities.get(entityKey(busy))!;
+      check(
+        value === `{"${visitsField}":${this.busyWrites}}`,
+        `§18: ${identity.region} has ${value} of ${this.busyWrites} writes`,
+      );
+    }
+    this.world.tally('damage repaired');
+  }
+
+  /** The parts that all regions have in common, or that were damaged. */
+  private partsOfAll(planned: readonly Planned[]) {
+    return this.world.databases.flatMap((database) =>
+      planned.flatMap(({ entity }) => {
+        const { region } = database.identity;
+        const parts = [...partsOf(database, entityKey(entity))].filter(([part]) => this.allowed.has(part));
+        return parts.map(([part, text]) => ({ region, part, text }));
+      }),
+    );
+  }
+}
+
+/** The row, the base and the events of an entity, as texts. Regions delete events at different times, so only rows have one name. */
+function partsOf(
+  { identity, entities, bases, shards }: MemoryDatabase,
+  key: string,
+): ReadonlyMap<string, string> {
+  const row = entities.get(key);
+  const events = shards.flatMap(({ histories }) => histories.get(key) ?? []);
+  return new Map([
+    [`the row of ${key}`, row ? `${row.value} ${equalPartOf(row.state)}` : 'none'],
+    [`the base of ${key} of ${identity.region}`, bases.get(key)?.state ?? 'none'],
+    [
+      `the log of ${key} of ${identity.region}`,
+      events
+        .map(({ bytes, hash }) => `${testHashing.sha256Hex(bytes)} ${hash}`)
+        .sort()
+        .join(),
+    ],
+  ]);
+}
+
+/** INV-4. */
+function equalPartOf(state: string): string {
+  if (!state.startsWith('{')) return state;
+  const { conflicts: _conflicts, dependencies: _dependencies, ...equal } = parseJson(state) as JsonObject;
+  return canonicalText(equal);
+}

@@ -1,0 +1,68 @@
+import { OperatingError } from '@atoll/core/errors.js';
+import type { RegionService } from '@atoll/engine/ports/service.js';
+import type { Finding } from '@atoll/engine/ports/verification.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { check } from '../checks/commit-checks.js';
+import type { SimWorld } from '../world/sim-world.js';
+
+const commandMillisMax = 30_000;
+
+/** Sends a request of `atoll verify` to any process of a region. `undefined`: no response. */
+export async function command<T>(
+  world: SimWorld,
+  region: string,
+  send: (service: RegionService) => Promise<T>,
+) {
+  const process = world.anyProcess(region);
+  return (
+    process &&
+    world.respond(
+      process.call(() => send(process.service)),
+      commandMillisMax,
+    )
+  );
+}
+
+/** All steps of a verification. `whyIncomplete` is `undefined` if it is complete. */
+export async function verifyRegions(world: SimWorld, region: string, isDeep: boolean) {
+  const findings: Finding[] = [];
+  let whyIncomplete: string | undefined;
+  let after: string | undefined;
+  do {
+    const step = await command(world, region, (service) => service.verify({ isDeep, after }));
+    if (step === undefined || step instanceof OperatingError)
+      return { findings, whyIncomplete: `${region} cannot verify: ${String(step)}` };
+    findings.push(...step.findings);
+    if (step.skipped.length > 0) whyIncomplete ??= `a verification is incomplete: ${step.skipped.join('; ')}`;
+    after = step.next;
+  } while (after !== undefined);
+  world.note(`verification in ${region}: ${whyIncomplete ?? 'complete'} ${JSON.stringify(findings)}`);
+  return { findings, whyIncomplete };
+}
+
+/** No false alarm: a deep verification of regions without damage finds nothing. @returns why it is incomplete */
+export async function verifyUndamaged(world: SimWorld, region: string): Promise<string | undefined> {
+  const { findings, whyIncomplete } = await verifyRegions(world, region, true);
+  check(findings.length === 0, `INV-4: a verification finds ${JSON.stringify(findings)}`);
+  return whyIncomplete;
+}
+
+/** No false alarm while clients write, and faults, deploys and disasters occur. The run does not wait for the last verifications. */
+export async function verifyMeanwhile(
+  world: SimWorld,
+  random: SeededRandom,
+  untilMillis: number,
+): Promise<void> {
+  const { observer } = world;
+  const verify = async (region: string, isDeep: boolean): Promise<void> => {
+    const { findings, whyIncomplete } = await verifyRegions(world, region, isDeep);
+    if (whyIncomplete === undefined) world.tally('verification under load');
+    const mayDiffer = observer.isForked || observer.hasLostDecisions || observer.isDamaged;
+    check(
+      mayDiffer || findings.length === 0,
+      `§18: a verification raises a false alarm: ${JSON.stringify(findings)}`,
+    );
+  };
+  for (await world.pause(500); world.now < untilMillis; await world.pause(random.between(500, 1_500)))
+    verify(random.pick(world.regions), random.chance(0.5)).catch(world.fail);
+}
