@@ -280,14 +280,20 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     return firstBytes(page, bytesMax, ({ bytes }) => bytes.length);
   }
 
-  async range({ shard, actor, from, limit, bytesMax }: EventRange): Promise<readonly StoredEvent[]> {
-    const stream = this.database.shard(shard).events.get(actor) ?? [];
-    const start = findSeq(stream, from).at;
-    return firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length).map(read);
+  async range(range: EventRange): Promise<readonly StoredEvent[]> {
+    return this.recordsIn(range).map(read);
   }
 
   async rangeBytes(range: EventRange): Promise<readonly EventBytes[]> {
-    return (await this.range(range)).filter(({ event }, index) => event.dot.seq === range.from + index);
+    return this.recordsIn(range)
+      .filter(({ seq }, index) => seq === range.from + index)
+      .map(({ entity, bytes, hash, proof }) => ({ event: { entity }, bytes, hash, ...(proof && { proof }) }));
+  }
+
+  private recordsIn({ shard, actor, from, limit, bytesMax }: EventRange): readonly EventRecord[] {
+    const stream = this.database.shard(shard).events.get(actor) ?? [];
+    const start = findSeq(stream, from).at;
+    return firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length);
   }
 
   async cursors(isOnlyChecked = false): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>> {

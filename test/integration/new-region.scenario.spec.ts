@@ -1,6 +1,7 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { expect, inject, it, type TestContext } from 'vitest';
-import { newMutationId, RequestRefused } from '@atoll/client';
+import { newMutationId, NoResponse, RequestRefused } from '@atoll/client';
 import { joinRegion, readTopology } from '@atoll/client/admin';
 import { Load } from '../histories/load.js';
 import { compiledModule } from '../paths.js';
@@ -72,8 +73,12 @@ async function nameLastRegion({ harness }: System): Promise<void> {
   }
 }
 
-/** Reads the existing entities in a new region from its first moment: it refuses until it has all of them. Then it gets clients. */
-async function expectJoins({ harness, load }: System, region: string): Promise<void> {
+/**
+ * Reads the existing entities in a new region from its first moment: it refuses until it has all of them. Then it gets clients.
+ *
+ * @param copies a copy ends with a restart, which closes all connections
+ */
+async function expectJoins({ harness, load }: System, region: string, copies = false): Promise<void> {
   const client = harness.client(region);
   let refused = 0;
   const untilAnswered = async <T>(read: () => Promise<T>): Promise<T> => {
@@ -81,8 +86,9 @@ async function expectJoins({ harness, load }: System, region: string): Promise<v
       try {
         return await read();
       } catch (error) {
-        if (!(error instanceof RequestRefused) || !error.retryable) throw error;
-        refused += 1;
+        if (error instanceof RequestRefused && error.retryable) refused += 1;
+        else if (copies && error instanceof NoResponse) await sleep(50);
+        else throw error;
       }
     }
   };
@@ -135,7 +141,7 @@ it.concurrent(
     const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
     await until(async () => (await execute(harness.databaseUrl(added), leases)).length === 0);
     await harness.restart(added, { members: regions, environment: { ATOLL_COPY_OF: copyOf } });
-    await expectJoins(system, added);
+    await expectJoins(system, added, true);
 
     const [{ copied, lacked }] = (await execute(
       harness.databaseUrl(added),

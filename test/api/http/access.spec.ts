@@ -54,7 +54,7 @@ describe('access', () => {
     ['GET', '/v1/admin/slo', undefined, ['observe', 'admin']],
     ['GET', '/v1/admin/verification', undefined, ['observe', 'admin']],
     ['POST', '/v1/admin/verify', '{}', ['observe', 'admin']],
-    ['POST', '/v1/admin/repair', '{}', ['admin']],
+    ['POST', '/v1/admin/repair', '{"entity":{"type":"cart","id":"1"}}', ['admin']],
     ['POST', '/v1/admin/escrow/drain', '{"to":"eu"}', ['admin']],
     ['POST', '/v1/admin/erase', '{"type":"cart","id":"1","reason":"test"}', ['admin']],
     ['POST', '/v1/admin/escrow/revoke', '{"from":"eu","databaseIsDestroyed":true}', ['admin']],

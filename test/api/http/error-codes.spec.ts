@@ -368,14 +368,14 @@ describe('the error codes', () => {
     expect(body.code).toBe('unavailable');
   });
 
-  it('include database_replaced, when the region refuses to serve with an empty database', async () => {
-    const { lifecycle } = apiServers.at('us').process;
-    const state = vi
-      .spyOn(lifecycle, 'state', 'get')
-      .mockReturnValue({ name: 'stopped', loss: 'it is empty' });
-    const { status, body } = await send(base.us, { method: 'GET', url: '/v1/entities/cart/1' });
-    const ready = await send(base.us, { method: 'GET', url: '/readyz' });
-    state.mockRestore();
+  // With regions of its own: the process really stops when it notices this state.
+  it('include database_replaced, when the region refuses to serve with an empty database', async (test) => {
+    const servers = await MemoryApiServers.started([]);
+    test.onTestFinished(() => servers.stop());
+    const { base: us } = await servers.listen('us');
+    servers.at('us').process.lifecycle.note({ kind: 'loss-found', loss: 'it is empty' });
+    const { status, body } = await send(us, { method: 'GET', url: '/v1/entities/cart/1' });
+    const ready = await send(us, { method: 'GET', url: '/readyz' });
     expect(ready.body).toMatchObject({ code: 'database_replaced', state: 'stopped' });
     expect([status, body.code]).toEqual([503, 'database_replaced']);
   });

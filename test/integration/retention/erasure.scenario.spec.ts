@@ -21,6 +21,7 @@ const places = ['register', 'values', 'added', 'removed', 'key', 'entry', 'text'
 /** It has topics of its own, so the test can delete their records. */
 const system = `erasure-${randomBytes(3).toString('hex')}`;
 const topics = regions.map((region) => topicOf(region, system));
+const entriesOfEntity = `select from atoll.index_entry where id = '${entity.id}'`;
 const millisMax = 600_000;
 
 /** Writes `<prefix><place>_<region>` through each policy. */
@@ -94,7 +95,10 @@ it(
       await until(async () => 'atoll.index_entry' in (await markersInDatabase(marker, url)));
       const found = await markersInDatabase(marker, url);
       expect(found['atoll.event']).toEqual(wordsOf(['us', 'eu']));
-      expect(found['atoll.entity']).toEqual(wordsOf(['us', 'eu']).filter((word) => !word.includes('note')));
+      // A state has no notes, and only the greater word of the custom policy.
+      expect(found['atoll.entity']).toEqual(
+        wordsOf(['us', 'eu']).filter((word) => !/note|own_eu/.test(word)),
+      );
       expect(Object.keys(found)).toEqual(expect.arrayContaining(['atoll.conflict', 'atoll.event_view']));
     }
 
@@ -107,6 +111,7 @@ it(
       expect(await markersInDatabase(marker, harness.databaseUrl(region))).toEqual({
         'atoll.event': wordsOf(regions),
       });
+      expect(await execute(harness.databaseUrl(region), entriesOfEntity)).toEqual([]);
       await until(async () => (await markersInKafka(harness, region)).length === wordsOf(regions).length);
       const { entries } = await harness.client(region).history(entity, {});
       expect(entries.map(({ kind, state }) => `${kind} ${state}`).sort()).toEqual([

@@ -34,7 +34,8 @@ const person = entity({
     text: text(),
     own: greatest,
   },
-  indexes: { byRegister: { by: ['register'] }, byElement: { by: ['added'] } },
+  // The entries of an order have the text itself, and the others a hash of it.
+  indexes: { byRegister: { orderBy: 'register' }, byElement: { by: ['added'] } },
 });
 
 /** Each policy that can store a text. The type keeps its events: only an erasure deletes some. */

@@ -144,8 +144,12 @@ export function whyOutdated(databases: readonly MemoryDatabase[]): string | unde
   return undefined;
 }
 
-/** Checks that the states and conflicts of each region are those of a fresh replay of the log (INV-1, INV-4, INV-6, INV-7). */
-export function checkConverged(databases: readonly MemoryDatabase[]): void {
+/**
+ * Checks that the states and conflicts of each region are those of a fresh replay of the log (INV-1, INV-4, INV-6, INV-7).
+ *
+ * @param mayLackConflicts an event may have returned after the deletion of concurrent ones (PROTOCOL §16)
+ */
+export function checkConverged(databases: readonly MemoryDatabase[], mayLackConflicts = false): void {
   const [first] = databases;
   check(first !== undefined && whyNotQuiet(databases) === undefined, 'the regions store the same events');
   const replayed = replay(first);
@@ -166,9 +170,10 @@ export function checkConverged(databases: readonly MemoryDatabase[]): void {
     const conflicts = [...database.conflicts.values()].map(({ id, resolutions }) =>
       conflictText(id, resolvedBy(resolutions)),
     );
+    const required = mayLackConflicts ? [] : [...replayed.conflicts];
     const other =
       conflicts.find((one) => !replayed.conflicts.has(one)) ??
-      [...replayed.conflicts].find((one) => !conflicts.includes(one));
+      required.find(([one]) => !conflicts.includes(one))?.join(' of ');
     check(other === undefined, `INV-7: the conflicts of ${region} differ from those of its log: ${other}`);
   }
 }
@@ -212,7 +217,8 @@ export function withoutErased(events: readonly Event[]): readonly Event[] {
 function replay(database: MemoryDatabase) {
   const types = withDescriptions(typesOfRelease.second, [...database.types.values()]);
   const entities = new Map<string, { readonly events: readonly Event[]; readonly value: string }>();
-  const conflicts = new Set<string>();
+  /** By `conflictText`: where the conflict is. */
+  const conflicts = new Map<string, string>();
   for (const [shard, { histories, discarded }] of database.shards.entries())
     for (const [key, records] of histories) {
       const events = records
@@ -227,7 +233,8 @@ function replay(database: MemoryDatabase) {
       });
       for (const { field, low, high, resolvedBy: by } of conflictsByDefinition(type, withoutErased(events))) {
         const text = conflictKeyText({ entity, field, low, high }, shard);
-        conflicts.add(conflictText(testHashing.sha256Hex(testHashing.utf8(text)).slice(0, 32), by));
+        const id = testHashing.sha256Hex(testHashing.utf8(text)).slice(0, 32);
+        conflicts.set(conflictText(id, by), `${key} ${field} ${dotKey(low)} ${dotKey(high)}`);
       }
     }
   return { entities, conflicts };

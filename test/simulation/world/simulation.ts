@@ -250,7 +250,7 @@ async function checkEnd(run: Run): Promise<void> {
     !world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0,
     '§16: a region has met a gap in its log',
   );
-  checkConverged(databases);
+  checkConverged(databases, observer.isForked && swarm.has('retention'));
   const hasTwin = (region: string): boolean =>
     databases[0]!.shards.some(({ cursors }) => cursors.has(twinOf(region)));
   check(!world.regions.some(hasTwin), 'the regions store events of another system');
