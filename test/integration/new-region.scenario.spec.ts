@@ -141,7 +141,7 @@ it.concurrent(
     const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
     await until(async () => (await execute(harness.databaseUrl(added), leases)).length === 0);
     await harness.restart(added, { members: regions, environment: { ATOLL_COPY_OF: copyOf } });
-    await expectJoins(system, added, true);
+    await expectJoins(system, added);
 
     const [{ copied, lacked }] = (await execute(
       harness.databaseUrl(added),
@@ -226,7 +226,7 @@ it(
 
     await nameLastRegion(system);
     await harness.restart(added, { members: regions });
-    await expectJoins(system, added);
+    await expectJoins(system, added, true);
 
     await harness.replaceDatabase(lost, backup.url);
     await harness.restart(lost);

@@ -51,11 +51,14 @@ export async function readTopic(
   // `disconnect` waits for the fetch in progress.
   const consumer = cluster.consumer({ groupId: `fault-harness-${Math.random()}`, maxWaitTimeInMs: 100 });
   await consumer.connect();
-  await consumer.subscribe({ topic });
+  // The consumer forgets a seek if its group fails meanwhile, as it can when a cluster is new.
+  await consumer.subscribe({ topic, fromBeginning: true });
+  const starts = new Map(ranges.map(({ partition, offset }) => [partition, BigInt(offset)]));
   const running = consumer.run({
+    autoCommit: false,
     async eachMessage({ partition, message }) {
       const end = ends.get(partition);
-      if (end === undefined) return;
+      if (end === undefined || BigInt(message.offset) < starts.get(partition)!) return;
       records.push({ partition, message });
       if (BigInt(message.offset) + 1n >= end) ends.delete(partition);
       if (ends.size === 0) resolve();
