@@ -1,8 +1,9 @@
 import { batchChangesMax } from '@atoll/api/limits.js';
-import type { ListedEntity } from '@atoll/api/types.js';
+import type { ListedEntity, Seen } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { digestOf } from '@atoll/client/internal';
 import { describeLeft, preview } from './difference.js';
+import { hasSeen, lacksEvents } from './history-gaps.js';
 import type { InputLine, RawLine } from './input-lines.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';
 
@@ -86,6 +87,7 @@ function withDifferentIds(lines: readonly EntityLine[]): readonly (readonly Enti
 
 function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions): Target {
   const note = `import ${digestOf(value)}`;
+  let absent: Seen = {};
   return {
     id,
     value,
@@ -93,7 +95,8 @@ function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions)
     note,
     async findObjection(present, { changes, left }) {
       if (left.length > 0) return left.map(describeLeft).join('; ');
-      if (updates || present.value === null || (await isWrittenOnlyBy(note, present, region)))
+      if (present.value === null) absent = present.seen;
+      if (updates || present.value === null || (await isWrittenOnlyBy({ note, absent }, present, region)))
         return undefined;
       const fields = [...new Set(changes.flat().map(({ field }) => field))].join(', ');
       return `${preview(id)} exists with other values (${fields}); add --update to change it`;
@@ -105,11 +108,21 @@ function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions)
  * Whether no client has written the entity since a change with this note, or since it did not exist. Such an entity differs from
  * its line because an import was interrupted between two changes, because a schema has changed the value, or because the region
  * has created it to claim the units of a bounded counter.
+ *
+ * @param absent a version in which the entity did not exist
  */
-async function isWrittenOnlyBy(note: string, entity: ListedEntity, region: RegionClient): Promise<boolean> {
-  const { entries, next } = await region.history(entity, { limit: recentEventsMax });
+async function isWrittenOnlyBy(
+  { note, absent }: { readonly note: string; readonly absent: Seen },
+  entity: ListedEntity,
+  region: RegionClient,
+): Promise<boolean> {
+  const history = await region.history(entity, { limit: recentEventsMax });
+  const entries = history.entries.filter((entry) => !hasSeen(absent, entry));
   const last = entries.find(({ caller, state }) => caller !== null && state !== 'erased');
-  if (last === undefined) return next === null;
+  const later = last === undefined ? entries : entries.slice(0, entries.indexOf(last));
+  const versions = [entity.seen, ...later.map(({ context }) => context)];
+  // A client may have written an event that was deleted, or is not in the page.
+  if (lacksEvents(entries, versions, [absent, last?.context ?? {}])) return false;
   // If a delete is the newest event, a concurrent write has survived it.
-  return last.note === note || (last.kind !== 'update' && last !== entries[0]);
+  return last === undefined || last.note === note || (last.kind !== 'update' && last !== entries[0]);
 }

@@ -9,7 +9,9 @@ import { newMutationId, NoResponse } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
 import * as schema from '@atoll/schema';
+import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
+import { deleteAppliedEvents } from '@atoll/test/contracts/delete-applied-events.js';
 import { buildProgram } from '../program.js';
 import type { Streams } from '../terminal/output.js';
 import { importEntities } from './import-entities.js';
@@ -58,6 +60,7 @@ const types = schema.defineAtoll({
       },
     }),
     setting: entity({ fields: { value: lastWriterWins() } }),
+    old: entity({ fields: { votes: counter(), units: boundedCounter({ min: 0 }) }, historyDays: 7 }),
     hit: entity({ fields: { count: counter() } }),
   },
 });
@@ -209,6 +212,22 @@ describe('atoll import', () => {
     expect(await importInto('card', lines)).toMatchObject({ code: 1, out: summary(1, 0, 0, 1) });
     expect(await valueOf('card', 'edited')).toMatchObject({ votes: 0 });
     expect(await valueOf('card', 'deleted')).toMatchObject({ votes: 5 });
+  });
+
+  it('keeps an entity whose events were deleted, and creates such a deleted one again', async () => {
+    const { us, servers } = system;
+    for (const id of ['kept', 'gone'])
+      await change(us, 'old', id, { field: 'votes', op: 'increment', by: 1 });
+    await us.remove({ type: 'old', id: 'gone' }, { mutationId: newMutationId('us') });
+    await converge();
+    await deleteAppliedEvents(new MemoryEventLog(servers.databases.get('us')!), 'old');
+    const lines = [
+      { id: 'kept', votes: 5 },
+      { id: 'gone', votes: 5, units: 3 },
+    ];
+    expect((await importInto('old', lines)).out).toEqual(summary(1, 0, 0, 1));
+    expect(await valueOf('old', 'kept')).toMatchObject({ votes: 1 });
+    for (const { id } of lines) expect((await atoll(['history', 'old', id])).out).toContain('were deleted');
   });
 
   it('keeps a write that has survived a concurrent delete', async () => {

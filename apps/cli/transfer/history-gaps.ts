@@ -1,0 +1,25 @@
+import type { HistoryEntry, Seen } from '@atoll/api/types.js';
+import { parseDot } from '@atoll/core/clocks/dot.js';
+
+/** Whether the version includes the event. */
+export function hasSeen(version: Seen, { dot: text }: HistoryEntry): boolean {
+  const dot = parseDot(text)?.dot;
+  return dot !== undefined && dot.seq <= (version[dot.actor] ?? 0);
+}
+
+/**
+ * Whether one of the versions names an event that the entries lack, for example because it was deleted.
+ *
+ * @param ignored versions whose events do not count
+ */
+export function lacksEvents(
+  entries: readonly HistoryEntry[],
+  versions: readonly Seen[],
+  ignored: readonly Seen[] = [],
+): boolean {
+  const dots = entries.map(({ dot }) => parseDot(dot)?.dot);
+  return versions
+    .flatMap((version) => Object.entries(version))
+    .filter(([actor, seq]) => ignored.every((version) => (version[actor] ?? 0) < seq))
+    .some(([actor, seq]) => !dots.some((dot) => dot?.actor === actor && dot.seq === seq));
+}
