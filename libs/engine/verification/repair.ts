@@ -112,7 +112,8 @@ export class Repair {
     const isConfirmed =
       own.replay !== undefined &&
       (request.from === undefined ? this.areWitnesses(others, own, isProven) : own.replay === trusted);
-    if (isConfirmed && own.cause === undefined) return false;
+    // Also a right row is rebuilt after a restored event: the owner may have the damaged one in memory, or have stopped at it.
+    if (isConfirmed && own.cause === undefined && this.restored.size === 0) return false;
     const base = isConfirmed ? undefined : await this.findBase(checks, entity, trusted);
     // No event above the new base is damaged, and retention deletes the others.
     if (base !== undefined) this.unrestored = undefined;

@@ -396,6 +396,23 @@ describe('a repair', () => {
     },
   );
 
+  it.each(['event unreadable', 'event deleted'] as const)(
+    'lets a concurrent event continue although the row is right, after: %s',
+    async (kind) => {
+      const world = await worldWith(['a']);
+      world.links.isolate('ap', ['us', 'eu']);
+      for (const region of ['ap', 'us']) await like(world, region, 'a', title(region));
+      await world.clock.until(() => rowOf(world, 'a').value!.includes('"us"'), 'eu has the title of us');
+      damage(world, 'a', kind);
+      await world.restart('eu');
+      world.links.healAll();
+      await world.clock.advance(3_000);
+      expect(await repair(world, 'a')).toBe('repaired');
+      await world.converged();
+      expect([world.databases.get('eu')!.conflicts.size, await found(world, deep)]).toEqual([1, {}]);
+    },
+  );
+
   it('keeps a conflict open, so that a later write resolves it', async () => {
     const world = await worldWith(['a']);
     world.links.isolate('us', ['eu', 'ap']);
