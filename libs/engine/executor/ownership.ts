@@ -1,5 +1,6 @@
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { typeMovesEntity, shardEntity } from '@atoll/core/consensus/records.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { ProcessRow } from '../ports/event-log.js';
@@ -207,7 +208,17 @@ export class Ownership {
     // The lease of an owned shard can lapse while this process is slow. The next renewal extends it, or finds the shard lost.
     const free = plan.take.filter((shard) => !workQueue.stateOf(shard));
     const ownedBefore = workQueue.ownedCount;
-    if (mayTake) for (const shard of free) await this.takeOver(shard);
+    const problems: DeploymentProblem[] = [];
+    for (const shard of mayTake ? free : []) {
+      try {
+        await this.takeOver(shard);
+      } catch (error) {
+        // A record of the shard is damaged. The process must live, because it has to repair the record.
+        if (!(error instanceof OperatingError) || error.code !== 'internal') throw error;
+        problems.push(damagedShard(shard, error));
+      }
+    }
+    this.context.telemetry.report('takeover', problems);
     const released = this.leasesOf(plan.release);
     for (const { shard } of released) this.parts.listener.lost(shard);
     if (released.length > 0) await log.release(released);
@@ -255,6 +266,15 @@ export class Ownership {
     const known = { leaseUntilMillis, termStarts, moves, mutations };
     this.parts.listener.acquired(createShardState(shard, image, known), image);
   }
+}
+
+function damagedShard(shard: number, { message }: OperatingError): DeploymentProblem {
+  return {
+    subject: 'log',
+    severity: 'error',
+    problem: `No process can own shard ${shard}: ${message}`,
+    remedy: 'Run atoll verify --deep --repair --apply',
+  };
 }
 
 function sharedAddress(address: string): DeploymentProblem {

@@ -1,9 +1,11 @@
 import { describe, expect, it } from 'vitest';
+import { shardEntity } from '@atoll/core/consensus/records.js';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
+import { entityKey } from '@atoll/core/events/event.js';
 import { encodeBase } from '@atoll/core/retention/base.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
@@ -412,6 +414,30 @@ describe('a repair', () => {
       expect([world.databases.get('eu')!.conflicts.size, await found(world, deep)]).toEqual([1, {}]);
     },
   );
+
+  it('restores a term start without which no process can own the shard', async () => {
+    const types = new Map([['likes', { ...type, consistency: 'strong' as const }]]);
+    const world = await worldWith(['a'], { types, shards: 1 });
+    const { histories, events } = world.databases.get('eu')!.shard(0);
+    const records = histories.get(entityKey(shardEntity(0)))!;
+    const { actor, seq } = records[0]!;
+    for (const list of [records, events.get(actor)!]) {
+      const at = list.findIndex((one) => one.actor === actor && one.seq === seq);
+      list[at] = { ...list[at]!, bytes: Buffer.from('unreadable') };
+    }
+    await world.restart('eu');
+    const problems = async () => (await world.run(world.region('eu').status())).problems;
+    expect(await problems()).toMatchObject([{ subject: 'log', severity: 'error' }]);
+    // The first step checks the log of ap.
+    const { next } = await world.run(world.region('us').verify(deep));
+    const { findings } = await world.run(world.region('us').verify({ ...deep, after: next }));
+    expect(findings).toMatchObject([{ region: 'eu', entity: shardEntity(0), cause: 'log' }]);
+    const named = { entity: shardEntity(0), events: [findings[0]!.event!] };
+    expect(await repair(world, '', named)).toBe('repaired');
+    await like(world, 'us');
+    await world.converged();
+    expect([await likesIn(world, 'eu'), await problems()]).toEqual([3, []]);
+  });
 
   it('keeps a conflict open, so that a later write resolves it', async () => {
     const world = await worldWith(['a']);
