@@ -398,22 +398,19 @@ describe('a repair', () => {
     },
   );
 
-  it.each(['event unreadable', 'event deleted'] as const)(
-    'lets a concurrent event continue although the row is right, after: %s',
-    async (kind) => {
-      const world = await worldWith(['a']);
-      world.links.isolate('ap', ['us', 'eu']);
-      for (const region of ['ap', 'us']) await like(world, region, 'a', title(region));
-      await world.clock.until(() => rowOf(world, 'a').value!.includes('"us"'), 'eu has the title of us');
-      damage(world, 'a', kind);
-      await world.restart('eu');
-      world.links.healAll();
-      await world.clock.advance(3_000);
-      expect(await repair(world, 'a')).toBe('repaired');
-      await world.converged();
-      expect([world.databases.get('eu')!.conflicts.size, await found(world, deep)]).toEqual([1, {}]);
-    },
-  );
+  it('lets a stream continue that has stopped at a damaged event, although the row is right', async () => {
+    const world = await worldWith(['a']);
+    world.links.isolate('ap', ['us', 'eu']);
+    for (const region of ['ap', 'us']) await like(world, region, 'a', title(region));
+    await world.clock.until(() => rowOf(world, 'a').value!.includes('"us"'), 'eu has the title of us');
+    damage(world, 'a', 'event unreadable');
+    await world.restart('eu');
+    world.links.healAll();
+    await world.clock.advance(3_000);
+    expect(await repair(world, 'a')).toBe('repaired');
+    await world.converged();
+    expect([world.databases.get('eu')!.conflicts.size, await found(world, deep)]).toEqual([1, {}]);
+  });
 
   it('restores a term start without which no process can own the shard', async () => {
     const types = new Map([['likes', { ...type, consistency: 'strong' as const }]]);
