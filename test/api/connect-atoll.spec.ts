@@ -8,6 +8,7 @@ import {
   type AtollClient,
   type RepeatableRequest,
 } from '@atoll/client';
+import { createRegionClient, eraseEntity } from '@atoll/client/admin';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { apiDeclaration } from './declaration.js';
 import { useTwoRegions } from './two-regions.js';
@@ -378,6 +379,23 @@ describe('a client of several regions', () => {
     lastDeleted.clear();
     // A feed has two notices for the removed one.
     expect([exists.get(kept), exists.get(removed)]).toEqual([[true], [false]]);
+  });
+
+  it('delivers an erasure whose notice was deleted', async () => {
+    const session = client('eu').session();
+    const id = newId();
+    await session.cart.change(id, add('tea', 1));
+    const admin = createRegionClient({ region: 'eu', url: doors.eu.url });
+    const erasure = await eraseEntity(admin, { type: 'cart', id, reason: 'ticket 17', dryRun: false });
+    admin.close();
+    const { shard, dot } = parseDot(erasure.dot!)!;
+    const { lastDeleted } = servers.databaseOf('eu').shard(shard);
+    lastDeleted.set('', { shard, type: 'cart', dot, untilMillis: 1 });
+    const feed = session.cart.follow(id, { after: 'beginning' });
+    const { value: first } = await feed.next();
+    await feed.return?.();
+    lastDeleted.clear();
+    expect(first).toMatchObject({ id, value: null, erased: true });
   });
 
   it.each(['open', 'close'] as const)('stops a feed that has not started yet (%s)', async (state) => {

@@ -6,6 +6,7 @@ export interface ListedChange {
   readonly value: unknown;
   readonly version: string;
   readonly changedFields: readonly string[];
+  readonly erased?: true;
   readonly position: string;
 }
 
@@ -27,11 +28,15 @@ export async function* relist(
     const page = await failover.call(async (region, signal) =>
       id === undefined
         ? region.list(type, { after, deleted: true }, { session, signal })
-        : { entities: [await region.read({ type, id }, { session, signal })], next: null },
+        : region.readMany(type, [id], { session, signal }),
     );
-    for (const { id, value, version } of page.entities) {
+    for (const { id, value, version, erasureVersion } of page.entities) {
       if (last) yield last;
       last = { id, value, version, changedFields: Object.keys(value ?? {}), position: expired };
+      if (erasureVersion === undefined) continue;
+      // The notice of the erasure may be among the deleted ones. As in a feed, a later value has a change of its own.
+      if (value === null) last = { ...last, erased: true };
+      else yield { ...last, changedFields: [], erased: true };
     }
     after = page.next ?? undefined;
   } while (after !== undefined);
