@@ -221,7 +221,7 @@ describe('atoll import', () => {
     await us.remove({ type: 'old', id: 'gone' }, { mutationId: newMutationId('us') });
     await converge();
     await deleteAppliedEvents(new MemoryEventLog(servers.databases.get('us')!), 'old');
-    const lines = [
+    const lines: readonly (JsonObject & { id: string })[] = [
       { id: 'kept', votes: 5 },
       { id: 'gone', votes: 5, units: 3 },
     ];

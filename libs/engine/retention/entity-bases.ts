@@ -27,6 +27,7 @@ import {
 import type { KnownTypes } from '../declarations/known-types.js';
 import { checkReadable, checkReadableBase } from '../executor/readable-history.js';
 import { eventPages, firstPageEvents, type ReadEvents } from '../history/entity-events.js';
+import { entitiesAtOnce, readShortHistories } from '../history/event-rows.js';
 import { sleep } from '../ports/clock.js';
 import type { BaseChange } from '../ports/retention-log.js';
 import { isStorageError } from '../runtime/errors.js';
@@ -47,10 +48,11 @@ interface StoredEntity {
   readonly entity: EntityRef;
   readonly present: EntityState;
   readonly base: Base;
+  /** All events above the base, if they were read already. */
+  readonly events?: readonly Event[] | undefined;
 }
 
-/** Limits of the entities whose states are read together, and whose bases are written together. */
-const entitiesAtOnce = 64;
+/** Limits the entities whose states are read together, and whose bases are written together. */
 const bytesAtOnce = 2 * 1024 * 1024;
 
 /** Moves the bases of entities forward, and deletes their events (PROTOCOL §16). */
@@ -80,13 +82,21 @@ export class EntityBases {
       const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
       const states = await log.states(entities, bytesAtOnce);
       const bases = await log.bases(entities.slice(0, states.length), bytesAtOnce);
-      const changes: BaseChange[] = [];
+      const readable: (StoredEntity & { readonly shard: number })[] = [];
       for (const [index, entity] of entities.slice(0, bases.length).entries()) {
         const [present, base] = [states[index]?.state, bases[index]];
         // All its events were discarded.
         if (present === undefined) continue;
-        const result = await orDamage(entity, () =>
-          this.nextBase(state, type, decode(type, entity, { present, base }), target),
+        const stored = await orDamage(entity, () => decode(type, entity, { present, base }));
+        if ('cause' in stored) obstacle ??= stored;
+        else readable.push({ ...stored, shard: state.shard });
+      }
+      const histories = await readShortHistories(this.context, readable);
+      const changes: BaseChange[] = [];
+      for (const stored of readable) {
+        const events = histories.get(stored.entity.id);
+        const result = await orDamage(stored.entity, () =>
+          this.nextBase(state, type, { ...stored, events }, target),
         );
         if (result && 'cause' in result) obstacle ??= result;
         else if (result) changes.push(result);
@@ -177,7 +187,7 @@ export class EntityBases {
       for (const { dot } of events) known = withDot(known, dot);
       for (const { time } of counted) untilMillis = Math.max(untilMillis, time.wallMillis);
       step = steps.next(events);
-      if (!step.done) await sleep(this.context.clock, 0);
+      if (!step.done && !stored.events) await sleep(this.context.clock, 0);
     }
     // An unchanged base is stored again, because an interrupted deletion may have left some of its events.
     const base = step.value.state === before.state ? before : { state: step.value.state, known, untilMillis };
@@ -187,12 +197,13 @@ export class EntityBases {
   /** Damage must not become part of a base: other regions delete their copies of the event. @throws EventsMissing, LogUnavailable */
   private async readPage(
     shard: number,
-    { entity, present }: StoredEntity,
+    { entity, present, events: known }: StoredEntity,
     request: Parameters<typeof findGap>[1],
   ): Promise<readonly Event[]> {
     const { log, hashing } = this.context;
-    const stored = await log.entityEvents(entity, shard, request.above, request.limit);
-    const events = stored.map(({ event }) => event);
+    const stored = known ? [] : await log.entityEvents(entity, shard, request.above, request.limit);
+    const events =
+      known?.filter(({ dot }) => !includes(request.above, dot)) ?? stored.map(({ event }) => event);
     const damaged = stored.find(({ bytes, hash }) => hashing.sha256Hex(bytes) !== hash)?.event.dot;
     const lacking = damaged ?? findGap(events, request, present.seen);
     if (lacking)
@@ -248,7 +259,7 @@ function decode(
 }
 
 /** One entity must neither stop the others nor the process. @throws LogUnavailable */
-async function orDamage<T>(entity: EntityRef, work: () => Promise<T>): Promise<T | Obstacle> {
+async function orDamage<T>(entity: EntityRef, work: () => Promise<T> | T): Promise<T | Obstacle> {
   try {
     return await work();
   } catch (error) {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import {
   addWinsSet,
@@ -9,6 +9,7 @@ import {
   removeWinsSet,
 } from '@atoll/schema';
 import type { ShardTable } from '@atoll/simulation/memory-database.js';
+import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { LogUnavailable } from '../ports/event-log.js';
@@ -73,6 +74,18 @@ describe('retention', () => {
     const mutationId = world.newMutationId('us');
     await apart(world, (region) => write(world, region, increment, { mutationId }));
     for (const region of regions) expect(await valueIn(world, region)).toMatchObject({ count: 5 });
+  });
+
+  it('reads the short histories of many entities with one statement', async ({ onTestFinished }) => {
+    const world = await start();
+    const ids = Array.from({ length: 200 }, (_, at) => `${at}`);
+    for (const id of ids) await write(world, 'us', increment, { entity: { type: 'note', id } });
+    await world.converged();
+    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEvents');
+    onTestFinished(() => reads.mockRestore());
+    await world.clock.advance(historyMillis);
+    expect(ids.filter((id) => storedIn(world, 'eu', `note/${id}`) > 0)).toEqual([]);
+    expect(reads.mock.calls.filter(([{ type }]) => type === 'note')).toEqual([]);
   });
 
   it('deletes nothing that a region lacks, says why, and begins to count when it returns', async () => {

@@ -1,7 +1,7 @@
 import { sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf } from '@atoll/core/clocks/version-vector.js';
-import { decodeStoredEvent, unreadableType } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { eventOfRow, eventPage, isFullPage } from '../history/event-rows.js';
 import type { CursorRow } from '../ports/event-log.js';
 import { lastDeletedVector } from '../ports/retention-log.js';
 import type { EventRow, PageSize } from '../ports/verification.js';
@@ -12,8 +12,6 @@ import type { RegionContext } from '../runtime/region-context.js';
 export type LogPlace = Extract<Request, { readonly kind: 'chain' }>['from'];
 type ChainResponse = Extract<Response, { readonly kind: 'chain' }>;
 
-/** Events of one statement. At least three of the largest ones fit. */
-export const eventPage: PageSize = { limit: 1_024, bytesMax: 8 * 1024 * 1024 };
 /** A region responds after this time with what it has checked, and with the work in progress. */
 export const workMillisMax = 3_000;
 /** The last events of a page only confirm those before them, and are checked with the next page. */
@@ -39,21 +37,6 @@ export interface CheckedPage {
 }
 
 /** Whether a statement has ended at one of its limits. */
-export function isFullPage(rows: readonly EventRow[], { limit, bytesMax }: PageSize): boolean {
-  return rows.length === limit || rows.reduce((sum, { bytes }) => sum + bytes.length, 0) >= bytesMax;
-}
-
-/** @returns `undefined` if the bytes do not fit the other columns of the row */
-export function eventOfRow({ hashing }: RegionContext, row: EventRow, shard: number): Event | undefined {
-  if (hashing.sha256Hex(row.bytes) !== row.hash) return undefined;
-  const event = decodeStoredEvent(hashing.fromUtf8(row.bytes) ?? '');
-  if (event?.shard !== shard || !sameDot(event.dot, row.dot)) return undefined;
-  // An earlier release may have stored an event that only this one can read.
-  return row.entity.type === unreadableType || entityKey(row.entity) === entityKey(event.entity)
-    ? event
-    : undefined;
-}
-
 /**
  * Checks the next events of a stream. An event is intact if its bytes fit its row, and if no intact successor and no cursor names
  * another hash.

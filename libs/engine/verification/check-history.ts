@@ -6,10 +6,11 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { combineDependencies, type Dependencies } from '@atoll/core/sessions/dependencies.js';
+import { eventPage, eventOfRow } from '../history/event-rows.js';
 import { firstPageEvents } from '../history/entity-events.js';
 import { suspectsMax, unprovenMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { checkStream, eventPage, eventOfRow, type LogPlace } from './check-chain.js';
+import { checkStream, type LogPlace } from './check-chain.js';
 
 /** The check keeps the dot and the mutation id of each event. */
 const historyEventsMax = 100_000;

@@ -24,9 +24,10 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { hashToShard, shardOfEntity } from '@atoll/core/events/sharding.js';
 import { decodeBase, emptyBase, type Base } from '@atoll/core/retention/base.js';
+import { entitiesAtOnce, readShortHistories } from '../history/event-rows.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import { checkReadableBase } from '../executor/readable-history.js';
-import { eventsOf, firstPageEvents, storedCheckpoint, type ReadEvents } from '../history/entity-events.js';
+import { eventsOf, storedCheckpoint, type ReadEvents } from '../history/entity-events.js';
 import { replayEntity } from '../history/replay-entity.js';
 import { sleep } from '../ports/clock.js';
 import type { EntityRow } from '../ports/entity-row.js';
@@ -35,7 +36,7 @@ import { rangeEntitiesMax } from '../protocol/verification-messages.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { decodeStored } from '../shard/decode-stored-state.js';
-import { eventOfRow, eventPage, isFullPage, workMillisMax } from './check-chain.js';
+import { workMillisMax } from './check-chain.js';
 import { checkHistory, isAbsent, type CheckedHistory } from './check-history.js';
 import { dependsOnOrder } from './depends-on-order.js';
 
@@ -51,8 +52,6 @@ export const bucketsOfLevel = [1, 32, 1_024];
 const statementRowsMax = 4_096;
 const pageRows = 512;
 const pageBytesMax = 4 * 1024 * 1024;
-/** The bases of so many entities are read together, and so are their events if they have few. */
-const entitiesAtOnce = statementRowsMax / firstPageEvents;
 
 /** For all replays of one entity. */
 const entityMillisMax = 10_000;
@@ -297,28 +296,17 @@ export class EntityChecks {
   /** Reads the bases of entities with one statement, and their short histories with another one. @returns by id */
   private async readAhead(subjects: readonly Subject[]): Promise<ReadonlyMap<string, ReadAhead>> {
     const { context } = this;
-    const found = new Map<string, ReadAhead>();
-    if (subjects.length === 0) return found;
+    if (subjects.length === 0) return new Map();
     const bases = await context.log.bases(
       subjects.map(({ entity }) => entity),
       pageBytesMax,
     );
-    const short = subjects.slice(0, bases.length).flatMap(({ entity, state }, at) => {
+    const readable = subjects.slice(0, bases.length).flatMap(({ entity, state: present }, at) => {
       const base = attempt(() => this.decodeBase(entity, bases[at]));
-      if (!base || !state) return [];
-      found.set(entity.id, { base });
-      const isShort = state.events - base.state.events < firstPageEvents;
-      return isShort ? [{ entity, shard: this.shardOf(entity), above: base.state.seen, base }] : [];
+      return base && present ? [{ entity, shard: this.shardOf(entity), present, base }] : [];
     });
-    const size = { ...eventPage, limit: statementRowsMax };
-    const rows = short.length > 0 ? await context.log.entityEventRows(short, size) : [];
-    if (isFullPage(rows, size)) return found;
-    const byId = Map.groupBy(rows, ({ entity }) => entity.id);
-    for (const { entity, shard, base } of short) {
-      const events = (byId.get(entity.id) ?? []).flatMap((row) => eventOfRow(context, row, shard) ?? []);
-      if (events.length < firstPageEvents) found.set(entity.id, { base, events });
-    }
-    return found;
+    const histories = await readShortHistories(context, readable);
+    return new Map(readable.map(({ entity: { id }, base }) => [id, { base, events: histories.get(id) }]));
   }
 
   /** Whether row and checkpoint are what the log gives. @param replay the digest of the entity at the cut */

@@ -138,12 +138,7 @@ it.for(sized({ short: [], full: [volumeRestored, replaceRegion, databaseLost] })
     const databases = findStack(portBase).regions.map(({ postgresUrl }) => postgresUrl);
     await fill(atoll, 'eu', 500);
     await deleteEventsOf('cart', databases);
-    const prepare = async (): Promise<void> => {
-      await plan.prepare?.(atoll);
-      // A snapshot must stay younger than the history.
-      if (name !== volumeRestored.name) await deleteEventsOf('cart', databases);
-    };
-    const { failures } = await rehearse({ name, plan: { ...plan, prepare } }, atoll);
+    const { failures } = await rehearse({ name, plan }, atoll);
     expect(failures, progress.slice(-20).join('\n')).toEqual([]);
   },
 );
