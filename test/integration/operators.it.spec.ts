@@ -172,6 +172,8 @@ describe.concurrent('the alert rules', () => {
       [`atoll_isolated{${labels}}`]: gauge,
       [`atoll_clock_out_of_bounds{${labels}}`]: gauge,
       [`atoll_quarantined_events{${labels}}`]: gauge,
+      [`atoll_log_held_bytes{${labels},cause="region"}`]: gauge,
+      [`atoll_verification_differences{${labels},cause="row"}`]: gauge,
       [`atoll_writes_failing{${labels}}`]: gauge,
       [`atoll_blocked_streams{${link}}`]: gauge,
       [`atoll_unexpected_errors_total{${labels},during="command"}`]: rare,
@@ -187,9 +189,22 @@ describe.concurrent('the alert rules', () => {
   it('all fire when everything is wrong', async (context) =>
     expectFiring(
       await requiredProgram(context, 'promtool'),
-      rules.flatMap(({ alert }) => alert ?? []),
+      rules.flatMap(({ alert }) => alert ?? []).filter((alert) => alert !== 'AtollNotVerified'),
       series(false),
     ));
+
+  // The time of the rules begins at 0.
+  it.for([
+    { days: 5, alerts: [] },
+    { days: 8, alerts: ['AtollNotVerified'] },
+  ])('fire $alerts a day after the last verification was $days days old', async ({ days, alerts }, context) =>
+    expectFiring(
+      await requiredProgram(context, 'promtool'),
+      alerts,
+      { [`atoll_verification_complete_timestamp_seconds{${labels}}`]: `${-days * 86_400}x1440` },
+      24,
+    ),
+  );
 
   it('do not fire in a healthy region', async (context) =>
     expectFiring(await requiredProgram(context, 'promtool'), [], series(true)));

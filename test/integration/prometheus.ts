@@ -82,20 +82,21 @@ export class Prometheus {
 }
 
 /**
- * Evaluates the alert rules on series with one value per minute for an hour.
+ * Evaluates the alert rules on series with one value per minute.
  *
  * @param promtool path of the program
- * @throws Error unless exactly these alerts fire at its end
+ * @throws Error unless exactly these alerts fire after so many hours
  */
 export async function expectFiring(
   promtool: string,
   alerts: readonly string[],
   series: Readonly<Record<string, string>>,
+  hours = 1,
 ): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), 'atoll-rules-'));
   const firing = {
     expr: 'count by (alertname) (ALERTS{alertstate="firing"})',
-    eval_time: '1h',
+    eval_time: `${hours}h`,
     exp_samples: alerts.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
   };
   const inputs = Object.entries(series).map(([name, values]) => ({ series: name, values }));
