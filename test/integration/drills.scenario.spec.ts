@@ -82,7 +82,8 @@ describe('with two regions', group, () => {
     const logged = sized({ short: 8_000, full: 100_000 });
     const lacked = 1_000;
     const { config } = shopUnderLoad;
-    await using atoll = await startAtollOnSharedKafka<typeof shop>({ config, regions: ['us', 'eu'] });
+    // Not on the shared clusters: records of other tests count as missing, and the search would pass this short log.
+    await using atoll = await startAtoll<typeof shop>({ config, regions: ['us', 'eu'] });
     const writeInBoth = async (events: number): Promise<void> => {
       for (const region of ['us', 'eu']) await fill(atoll, region, events / 2);
     };
