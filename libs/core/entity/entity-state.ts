@@ -13,11 +13,18 @@ import { shardsMax } from '../events/sharding.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import type { CopiesByDot } from '../crdt/duplicates.js';
 import { type EntityType, type Field, fieldOf } from './entity-type.js';
-import type { Erased } from './erasure.js';
 import type { ReadContext } from '../crdt/policy.js';
 import { decodeConflictSummary, encodeConflictSummary, type ConflictSummary } from './conflict-summary.js';
 import { decodeDot, encodeDot, storedArray, storedNumber, storedObject } from '../crdt/state-codec.js';
 import type { FieldChange } from '../events/event.js';
+
+/** What the erasures of an entity have erased (PROTOCOL §17). */
+export interface Erased {
+  /** The last erasure of each actor. */
+  readonly by: VersionVector;
+  /** The applied events that had not seen all of these, which includes the erasures. */
+  readonly events: VersionVector;
+}
 
 /**
  * Compact state of an entity (PROTOCOL §4): everything that reads need, and just enough to apply ordinary

@@ -11,14 +11,6 @@ import { canonicalText } from '../encoding/canonical-json.js';
 import type { Event } from '../events/event.js';
 import { emptyEntity, type EntityState } from './entity-state.js';
 
-/** What the erasures of an entity have erased (PROTOCOL §17). */
-export interface Erased {
-  /** The last erasure of each actor. */
-  readonly by: VersionVector;
-  /** The applied events that had not seen all of these, which includes the erasures. */
-  readonly events: VersionVector;
-}
-
 /** The last erasure of each actor, after further events. */
 export function erasuresAfter(before: VersionVector | undefined, events: readonly Event[]): VersionVector {
   let erasures = before ?? emptyVector;
