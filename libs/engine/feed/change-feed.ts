@@ -136,6 +136,7 @@ export class ChangeFeed {
     const { type: wanted } = this.filter;
     for (const { shard, type, dot, untilMillis } of deleted) {
       if (type !== (wanted ?? type) || dot.seq <= this.deliveredSeq(shard, dot.actor)) continue;
+      // eslint-disable-next-line no-restricted-globals -- it formats a stored time, and reads no clock
       const until = untilMillis === 0 ? '' : `, up to ${new Date(untilMillis).toISOString()}`;
       const detail = `Changes of ${type} after the position were deleted${until}. Create a barrier, list the entities with deleted=true, and follow from the barrier.`;
       throw new OperatingError('position_expired', detail);

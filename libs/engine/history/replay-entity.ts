@@ -78,6 +78,7 @@ export function replayEntity(
 }
 
 export function historyDeleted(entity: EntityRef, { untilMillis }: Base): OperatingError {
+  // eslint-disable-next-line no-restricted-globals -- it formats a stored time, and reads no clock
   const since = new Date(untilMillis).toISOString();
   const detail = `The history of ${entityKey(entity)} reaches back to ${since}. Earlier events were deleted.`;
   return new OperatingError('history_deleted', detail);

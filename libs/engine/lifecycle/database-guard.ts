@@ -135,7 +135,7 @@ export class DatabaseGuard {
   private async run(): Promise<void> {
     const { clock, lifecycle } = this.parts;
     while (!this.isStopping) {
-      const { name, check } = lifecycle.state;
+      const { check } = lifecycle.state;
       const isWaiting = lifecycle.isStopped || check !== undefined || this.unheard !== undefined;
       await lifecycle.needsGuard.wait(clock, isWaiting ? roundMillis : watchMillis);
       if (!this.isStopping) await ignoreStorageErrors(() => this.round());

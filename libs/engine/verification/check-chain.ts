@@ -1,10 +1,9 @@
-import { sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import type { Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf } from '@atoll/core/clocks/version-vector.js';
-import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
 import { eventOfRow, eventPage, isFullPage } from '../history/event-rows.js';
 import type { CursorRow } from '../ports/event-log.js';
 import { lastDeletedVector } from '../ports/retention-log.js';
-import type { EventRow, PageSize } from '../ports/verification.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
