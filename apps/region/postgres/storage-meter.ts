@@ -5,7 +5,7 @@ import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-l
 import type { Storage } from '@atoll/adapters/postgres/sizes/measure-storage.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 
-/** The growth needs measurements also while nobody reads the status. */
+/** The growth per day needs regular measurements, also without requests for the status. */
 const roundMillis = 3_600_000;
 /** The console reads the status every second. */
 const reusedMillis = 30_000;
