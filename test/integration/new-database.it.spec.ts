@@ -5,11 +5,13 @@ import { newMutationId, type RequestRefused } from '@atoll/client';
 import {
   awaitConvergence,
   createRegionClient,
+  handOver,
   joinRegion,
   readTopology,
   removeRegion,
   revokeEscrow,
 } from '@atoll/client/admin';
+import { hashToShard } from '@atoll/core/events/sharding.js';
 import { startBalancer } from '@atoll/devstack/regions/balancer.js';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
 import { topicOf } from '@atoll/engine/ports/transport.js';
@@ -385,7 +387,7 @@ it(
         ),
       );
     const shows = (region: string, values: string): Promise<void> =>
-      until(async () => (await valuesIn(region)) === values, patient);
+      vi.waitFor(async () => expect(await valuesIn(region), region).toBe(values), patient.millisMax);
     await write('first', 1);
     for (const region of regions) await shows(region, 'first 1');
 
@@ -397,6 +399,9 @@ it(
     // A snapshot of the volume keeps the identifier of the database, unlike a dump.
     await execute(restored.url, 'update atoll.region_identity set database_oid = null');
     await suite.start('eu');
+    // The leader stores a strong write as its own event. If that were us, the write would reach the Kafka of ap, and not be lost.
+    const shard = hashToShard(tally, (await readTopology(at('eu'))).shards);
+    await vi.waitFor(() => handOver(at('eu'), { shard, to: 'eu', force: false }), patient.millisMax);
     const lost = await write('lost', 10);
     await shows('us', 'lost 11');
 
