@@ -1,5 +1,5 @@
 # The service of one region. The image has no settings and no entity types: mount them, and add `--settings FILE`
-# (docs/reference/deployment.md).
+# (docs/operating/deployment.md).
 FROM debian:bookworm-slim AS tools
 RUN apt-get update \
   && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl \

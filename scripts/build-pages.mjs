@@ -30,7 +30,7 @@ export async function buildPages() {
 
 /** The text of each runbook that the script names, or that one of these links to, by the name of its file without `.md`. */
 async function readRunbooks(script) {
-  const folder = join(root, 'docs', 'runbooks');
+  const folder = join(root, 'docs', 'operating', 'runbooks');
   const all = (await readdir(folder))
     .map((file) => basename(file, '.md'))
     .filter((name) => name !== 'README');

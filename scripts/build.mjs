@@ -189,7 +189,7 @@ async function buildPackages(folders, sources) {
 export async function buildPrograms() {
   const folders = packageFolders().filter((folder) => !notPrograms.includes(folder));
   // The console's pages contain the runbooks.
-  await ifChanged('programs', [...folders, join('docs', 'runbooks')], async (sources) => {
+  await ifChanged('programs', [...folders, join('docs', 'operating', 'runbooks')], async (sources) => {
     await invalidate('all'); // the next step removes files of the CommonJS bundles
     await buildPackages(folders, sources);
     await Promise.all([buildRegion(), buildPages()]);

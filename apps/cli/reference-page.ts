@@ -8,7 +8,7 @@ In a project that has [installed](../../README.md#your-own-service) \`@atoll/cli
 
 ## Which regions
 
-Commands send their requests to the development stack that runs on this machine (\`atoll dev\`). For deployed regions, name the file of [\`atoll init\`](deployment.md), or each region with its URL:
+Commands send their requests to the development stack that runs on this machine (\`atoll dev\`). For deployed regions, name the file of [\`atoll init\`](../operating/deployment.md), or each region with its URL:
 
 \`\`\`
 atoll status --settings deployment/operator.yaml
@@ -28,7 +28,7 @@ Each request names its region and system. If a URL leads to another one, that re
 
 ## While you develop
 
-\`atoll dev\` watches the declaration, and the files that it imports from outside \`node_modules\`. After a change it restarts the regions, and keeps the data and the state of the links. A killed region gets the change when it is started. If the declaration does not load, or [cannot read the stored events](deploys.md), the program says why, and the regions keep the earlier one.
+\`atoll dev\` watches the declaration, and the files that it imports from outside \`node_modules\`. After a change it restarts the regions, and keeps the data and the state of the links. A killed region gets the change when it is started. If the declaration does not load, or [cannot read the stored events](../operating/deploys.md), the program says why, and the regions keep the earlier one.
 
 With \`--inspect eu\`, a debugger for Node can attach to eu at \`127.0.0.1:${portBaseDefault + 70}\`, also after a restart. Further processes of eu have the next ports. Breakpoints work in the sources of the declaration, such as a schema or a custom policy. Every user of the machine can attach, and can then run code as you.
 
@@ -43,11 +43,11 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 | exit code | meaning |
 | --- | --- |
 | ${exitCodes.ok} | success |
-| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`import\`: [lines were rejected](import-export.md). For \`undo\`: [something was skipped or left](past.md#undo). For \`status\`: the regions have [forked](../runbooks/atoll-fork.md), or one that serves reports a problem |
+| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`import\`: [lines were rejected](../guides/moving-in-and-out.md). For \`undo\`: [something was skipped or left](../guides/past.md#undo). For \`status\`: the regions have [forked](../operating/runbooks/atoll-fork.md), or one that serves reports a problem |
 | ${exitCodes.usage} | wrong arguments |
 | ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond. For \`status\`: also if a region or one of its processes does not serve |
 | ${exitCodes.refused} | refused: a precondition does not hold |
-| ${exitCodes.notConverged} | not complete yet: repeat the command later. For \`status\`: an [unfinished operation](../runbooks/unfinished-operation.md) does harm, or a region still joins or starts |
+| ${exitCodes.notConverged} | not complete yet: repeat the command later. For \`status\`: an [unfinished operation](../operating/runbooks/unfinished-operation.md) does harm, or a region still joins or starts |
 
 \`handover\`, \`region\`, \`type move\` and \`escrow\` change how the regions work together. Without \`--apply\` they only show what would change.
 

@@ -1,4 +1,4 @@
-# One release is one region. docs/reference/kubernetes.md has the commands.
+# One release is one region. docs/operating/kubernetes.md has the commands.
 
 # Required: the image that you built and pushed, such as registry.example.org/atoll-region:0.1.0.
 image: ''

@@ -23,63 +23,63 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} does not respond'
-          runbook: docs/runbooks/atoll-down.md
+          runbook: docs/operating/runbooks/atoll-down.md
       - alert: AtollNotReady
         expr: atoll_ready == 0
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} of {{ $labels.job }} runs, and serves no requests'
-          runbook: docs/runbooks/atoll-not-ready.md
+          runbook: docs/operating/runbooks/atoll-not-ready.md
       - alert: AtollNoLeader
         expr: sum by (job) (atoll_strong_shards{leader="none"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: 'Strong reads and writes fail in {{ $labels.job }}: it reaches no leader for {{ $value }} shards'
-          runbook: docs/runbooks/atoll-no-leader.md
+          runbook: docs/operating/runbooks/atoll-no-leader.md
       - alert: AtollOverloaded
         expr: sum by (reason, job) (rate(atoll_requests_refused_total[5m])) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} refuses requests, because its limit for {{ $labels.reason }} is reached'
-          runbook: docs/runbooks/atoll-overloaded.md
+          runbook: docs/operating/runbooks/atoll-overloaded.md
       - alert: AtollConvergenceSlow
         expr: atoll:converged_in_time:ratio5m < 0.99
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: 'Less than 99 % of the events of {{ $labels.from }} reach {{ $labels.job }} within 100 ms plus the link delay'
-          runbook: docs/runbooks/atoll-convergence-slow.md
+          runbook: docs/operating/runbooks/atoll-convergence-slow.md
       - alert: AtollStale
         expr: atoll:staleness_millis:p99_5m > 2000
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Reads in {{ $labels.job }} may lack writes of {{ $labels.from }} that are more than 2 s old'
-          runbook: docs/runbooks/atoll-stale.md
+          runbook: docs/operating/runbooks/atoll-stale.md
       - alert: AtollStalenessUnknown
         expr: max by (from, job) (atoll_staleness_unknown_shards) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'The age of the data from {{ $labels.from }} is unknown in {{ $labels.job }}'
-          runbook: docs/runbooks/atoll-staleness-unknown.md
+          runbook: docs/operating/runbooks/atoll-staleness-unknown.md
       - alert: AtollConflictRateHigh
         expr: atoll:conflicts:ratio5m > 0.01
         for: 15m
         labels: { severity: info }
         annotations:
           summary: 'More than 1 in 100 events in {{ $labels.job }} conflicts with another one'
-          runbook: docs/runbooks/atoll-conflict-rate-high.md
+          runbook: docs/operating/runbooks/atoll-conflict-rate-high.md
       - alert: AtollAcksIncomplete
         expr: atoll:acks_incomplete:ratio5m > 0.001
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Writes in {{ $labels.job }} are not confirmed by other regions in time'
-          runbook: docs/runbooks/atoll-acks-incomplete.md
+          runbook: docs/operating/runbooks/atoll-acks-incomplete.md
       - alert: AtollWritesFailed
         # The first term also finds a region to which nobody writes, because it is not ready.
         expr: max by (job) (atoll_writes_failing) > 0 or sum by (job) (rate(atoll_commands_total{outcome="failed", code=~"unavailable|deadline_exceeded|internal"}[5m])) > 0.1
@@ -87,98 +87,98 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Writes fail in {{ $labels.job }}'
-          runbook: docs/runbooks/atoll-writes-failed.md
+          runbook: docs/operating/runbooks/atoll-writes-failed.md
       - alert: AtollReadsRefused
         expr: sum by (level, code, job) (rate(atoll_reads_refused_total[5m])) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Reads at level {{ $labels.level }} fail in {{ $labels.job }}: {{ $labels.code }}'
-          runbook: docs/runbooks/atoll-reads-refused.md
+          runbook: docs/operating/runbooks/atoll-reads-refused.md
       - alert: AtollIsolated
         expr: max by (job) (atoll_isolated) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.job }} cannot read its Kafka cluster, and atoll status names the cause. It continues to serve, and fetches events from other regions'
-          runbook: docs/runbooks/atoll-isolated.md
+          runbook: docs/operating/runbooks/atoll-isolated.md
       - alert: AtollClockOutOfBounds
         expr: max by (job) (atoll_clock_out_of_bounds) > 0
         labels: { severity: critical }
         annotations:
           summary: 'A process of {{ $labels.job }} accepts no writes, because its wall clock differs too much from the others'
-          runbook: docs/runbooks/atoll-clock-out-of-bounds.md
+          runbook: docs/operating/runbooks/atoll-clock-out-of-bounds.md
       - alert: AtollStreamBlocked
         expr: max by (from, job) (atoll_blocked_streams) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
-          runbook: docs/runbooks/atoll-stream-blocked.md
+          runbook: docs/operating/runbooks/atoll-stream-blocked.md
       - alert: AtollDeploymentProblem
         expr: max by (subject, job) (atoll_deployment_problems{subject!="retention"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to repair'
-          runbook: docs/runbooks/atoll-deployment-problem.md
+          runbook: docs/operating/runbooks/atoll-deployment-problem.md
       - alert: AtollLogHeld
         expr: sum by (cause, job) (atoll_log_held_bytes) > 0
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} cannot delete about {{ $value | humanize }}B of events; the cause is: {{ $labels.cause }}'
-          runbook: docs/runbooks/atoll-log-held.md
+          runbook: docs/operating/runbooks/atoll-log-held.md
       - alert: AtollEventsQuarantined
         expr: max by (job) (atoll_quarantined_events) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: 'Events in {{ $labels.job }} cannot be applied until an operator acts'
-          runbook: docs/runbooks/atoll-events-quarantined.md
+          runbook: docs/operating/runbooks/atoll-events-quarantined.md
       - alert: AtollUnexpectedErrors
         expr: sum by (during, job) (rate(atoll_unexpected_errors_total[10m])) > 0
         labels: { severity: warning }
         annotations:
           summary: 'A bug in {{ $labels.job }} refuses each {{ $labels.during }} that meets it'
-          runbook: docs/runbooks/atoll-unexpected-errors.md
+          runbook: docs/operating/runbooks/atoll-unexpected-errors.md
       # increase() misses the first increment of a new series, so alerts on events that must never happen compare the value.
       - alert: AtollFork
         expr: max by (actor, job) (atoll_forks_total) > 0
         labels: { severity: critical }
         annotations:
           summary: 'Two different events of {{ $labels.actor }} have the same sequence number; {{ $labels.job }} has stopped that stream'
-          runbook: docs/runbooks/atoll-fork.md
+          runbook: docs/operating/runbooks/atoll-fork.md
       - alert: AtollPolicyMismatch
         expr: max by (type, region, job) (atoll_policy_mismatch_total) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.region }} and {{ $labels.job }} declare different merge policies for {{ $labels.type }}; its events are not applied'
-          runbook: docs/runbooks/atoll-policy-mismatch.md
+          runbook: docs/operating/runbooks/atoll-policy-mismatch.md
       - alert: AtollPolicyUnverified
         expr: max by (region, job) (atoll_policy_unverified_total) > 0
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} applies events of {{ $labels.region }} without knowing its merge policies'
-          runbook: docs/runbooks/atoll-policy-unverified.md
+          runbook: docs/operating/runbooks/atoll-policy-unverified.md
       - alert: AtollRegionsDiffer
         expr: max by (cause, job) (atoll_verification_differences) > 0
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has found entities that are wrong in some region, with the cause {{ $labels.cause }}'
-          runbook: docs/runbooks/atoll-regions-differ.md
+          runbook: docs/operating/runbooks/atoll-regions-differ.md
       - alert: AtollNotVerified
         expr: time() - max by (job) (atoll_verification_complete_timestamp_seconds) > 7 * 86400
         for: 1d
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has not completed a verification for a week'
-          runbook: docs/runbooks/atoll-not-verified.md
+          runbook: docs/operating/runbooks/atoll-not-verified.md
       - alert: AtollRecordsRefused
         expr: sum by (reason, job) (rate(atoll_records_refused_total[10m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} does not store some records of its Kafka cluster, or fetched events: {{ $labels.reason }}'
-          runbook: docs/runbooks/atoll-records-refused.md
+          runbook: docs/operating/runbooks/atoll-records-refused.md

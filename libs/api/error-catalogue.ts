@@ -75,7 +75,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'Two regions run releases that declare the field with different merge policies. All other fields can be written. Nothing was written.',
     whatToDo:
-      'Deploy the same declaration of the field in both regions: see [rolling deploys](deploys.md). Then send the request again.',
+      'Deploy the same declaration of the field in both regions: see [rolling deploys](../operating/deploys.md). Then send the request again.',
   },
   unknown_operation: {
     httpStatus: 422,

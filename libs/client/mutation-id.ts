@@ -83,7 +83,7 @@ export function digestOf(json: Json): string {
 
 /**
  * A key of the form `<region>.<uuid version 7>` gives ids of that form, with the region and the time of the key. Regions recognise
- * them everywhere. Ids of other keys have neither, and are recognised as docs/reference/client.md explains.
+ * them everywhere. Ids of other keys have neither, and are recognised as docs/guides/services.md explains.
  */
 function mutationIdOfStep(key: string, step: string): string {
   const hash = createHash('sha256').update(`${key}\n${step}`).digest();

@@ -12,7 +12,7 @@ type Consistency = 'eventual' | 'strong';
  * Options of an entity type.
  *
  * Once events are stored, the policies of their fields, `onDelete`, `consistency` and `partitionBy` must not change. A region does
- * not start with a declaration that cannot read its stored events (`docs/reference/deploys.md`).
+ * not start with a declaration that cannot read its stored events (`docs/operating/deploys.md`).
  */
 export interface EntityOptions<
   F extends Fields,
@@ -20,7 +20,7 @@ export interface EntityOptions<
   I extends Indexes = IndexesFor<F>,
 > {
   readonly fields: F;
-  /** At most 8, by name. A query names one of them (`docs/reference/queries.md`). */
+  /** At most 8, by name. A query names one of them (`docs/guides/queries.md`). */
   readonly indexes?: I;
   /**
    * Effect of a delete on concurrent updates. `update-wins` (default): the delete removes only the updates
@@ -49,7 +49,7 @@ export interface EntityOptions<
   readonly partitionBy?: PartitionRule;
   /**
    * Events are deleted after so many days, at least 7. Values do not change by that; histories, reads of the past and feeds reach back
-   * only this far (`docs/reference/retention.md`). Default: they are kept for ever.
+   * only this far (`docs/operating/retention.md`). Default: they are kept for ever.
    */
   readonly historyDays?: number;
   /** Deletes an entity that had no change for `historyDays`, up to a day later. Declare it in all regions. Default: false. */

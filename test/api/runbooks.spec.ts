@@ -11,7 +11,7 @@ const token = 'a-token-of-an-operator';
 const repeatLater = 5;
 
 const commands = new Map<string, string>();
-for (const path of trackedFiles().filter((file) => /^docs\/runbooks\/.*\.md$/.test(file)))
+for (const path of trackedFiles().filter((file) => /^docs\/operating\/runbooks\/.*\.md$/.test(file)))
   for (const [, block = ''] of readText(path).matchAll(/^ *```sh\n([\s\S]*?)^ *```/gm))
     for (const line of block.trim().split('\n')) commands.set(line.trim(), path);
 

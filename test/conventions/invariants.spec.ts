@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { readText, repositoryRoot, trackedFiles } from './repository.js';
 
-const page = 'docs/PROTOCOL.md';
+const page = 'docs/internals/protocol.md';
 const invariants = Array.from({ length: 15 }, (_, index) => `INV-${index + 1}`);
 const text = existsSync(join(repositoryRoot, page)) ? readText(page) : '';
 
@@ -23,7 +23,7 @@ function sections(): Map<string, string> {
 const specsIn = (part: string): string[] =>
   [...part.matchAll(/[\w./-]+\.spec\.ts/g)].map((match) => match[0]);
 
-describe('docs/PROTOCOL.md', () => {
+describe('docs/internals/protocol.md', () => {
   it('lists every invariant', () => {
     if (text === '') return;
     expect([...sections().keys()].sort()).toEqual(expect.arrayContaining([...invariants].sort()));

@@ -19,7 +19,7 @@ it('the source of every planted bug occurs exactly once in its file', () => {
 });
 
 it('a bug is planted against each invariant and each section with a "Without it", and against nothing else', () => {
-  const protocol = readText('docs/PROTOCOL.md');
+  const protocol = readText('docs/internals/protocol.md');
   const invariants = protocol.match(/INV-\d+/g) ?? [];
   const sections = protocol
     .split(/^## /m)

@@ -26,12 +26,11 @@ describe('a source file that ESLint does not read', () => {
 describe('a name', () => {
   const conventional =
     /^(README|LICENSE|NOTICE|CHANGELOG|CONTRIBUTING|SECURITY|Dockerfile|Chart\.yaml|NOTES\.txt|_helpers\.tpl)/;
-  const upperCaseDoc = /^docs\/[A-Z-]+\.md$/;
   const kebab = /^\.?[a-z0-9]+(-[a-z0-9]+)*(\.[a-z0-9]+(-[a-z0-9]+)*)*$/;
 
   it('is written in kebab-case', () => {
     const odd = files.filter((path) => {
-      if (upperCaseDoc.test(path) || conventional.test(basename(path))) return false;
+      if (conventional.test(basename(path))) return false;
       return !path.split('/').every((part) => kebab.test(part) || part === '__snapshots__');
     });
     expect(odd).toEqual([]);

@@ -4,7 +4,7 @@ import { readText, trackedFiles } from './repository.js';
 
 const files = trackedFiles();
 const pages = files
-  .filter((path) => /^docs\/runbooks\/(?!README).*\.md$/.test(path))
+  .filter((path) => /^docs\/operating\/runbooks\/(?!README).*\.md$/.test(path))
   .map((path) => basename(path, '.md'));
 
 /** `AtollNoLeader` has the page atoll-no-leader.md. */
@@ -14,7 +14,9 @@ it('every alert rule names its runbook', () => {
   const rules = readText('deploy/prometheus/atoll.rules.yml');
   const expected = [...rules.matchAll(/^ *- alert: (\w+)$/gm)].map(([, alert = '']) => pageOf(alert));
   expect(expected.length).toBeGreaterThan(10);
-  const named = [...rules.matchAll(/^ *runbook: docs\/runbooks\/([\w-]+)\.md$/gm)].map(([, page]) => page);
+  const named = [...rules.matchAll(/^ *runbook: docs\/operating\/runbooks\/([\w-]+)\.md$/gm)].map(
+    ([, page]) => page,
+  );
   expect(named).toEqual(expected);
   expect(expected.filter((page) => !pages.includes(page))).toEqual([]);
 });
@@ -28,9 +30,9 @@ it('every drill has a runbook', () => {
 });
 
 it('every runbook says what to look at, what to do and how long it takes, and is in the list', () => {
-  const list = readText('docs/runbooks/README.md');
+  const list = readText('docs/operating/runbooks/README.md');
   for (const name of pages) {
-    const headings = [...readText(`docs/runbooks/${name}.md`).matchAll(/^## (.*)$/gm)].map(
+    const headings = [...readText(`docs/operating/runbooks/${name}.md`).matchAll(/^## (.*)$/gm)].map(
       ([, heading]) => heading,
     );
     expect(headings, name).toEqual(['Look at', 'Do', 'How long it takes']);

@@ -451,7 +451,7 @@ it(
       timeout: patient.millisMax,
     });
 
-    const [, query = ''] = /```sql([^]*?)```/.exec(readText('docs/runbooks/atoll-fork.md')) ?? [];
+    const [, query = ''] = /```sql([^]*?)```/.exec(readText('docs/operating/runbooks/atoll-fork.md')) ?? [];
     const writesIn = async (url: string): Promise<readonly string[]> =>
       (await execute(url, query)).map((row) => (row as { readonly event: string }).event);
     const kept = await writesIn(suite.databaseUrl('ap'));

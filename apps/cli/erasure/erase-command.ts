@@ -32,7 +32,7 @@ interface RegionErasures {
 }
 
 const remainsNote =
-  'Each region deletes the stored events after 7 days. For Kafka and backups, see docs/reference/erasure.md';
+  'Each region deletes the stored events after 7 days. For Kafka and backups, see docs/operating/erasure.md';
 
 export function addEraseCommand(program: Command, invocation: Invocation): void {
   addEndpointOptions(

@@ -58,5 +58,8 @@ it('has a runbook for each problem of a region', () => {
   const problems = [noResponseOf('ap', 'refused'), ...problemsOf(topology, [link as unknown as LinkInfo])];
   expect(problems).toHaveLength(8);
   for (const { runbook } of problems)
-    expect(existsSync(new URL(`../../../docs/runbooks/${runbook}.md`, import.meta.url)), runbook).toBe(true);
+    expect(
+      existsSync(new URL(`../../../docs/operating/runbooks/${runbook}.md`, import.meta.url)),
+      runbook,
+    ).toBe(true);
 });

@@ -3,7 +3,7 @@ import { settingDefinitions, type SettingName } from './settings.js';
 
 const intro = `# Settings
 
-A region has one settings file in YAML, which [\`atoll init\`](deployment.md) writes. Start each process with \`--settings FILE\`, or
+A region has one settings file in YAML, which [\`atoll init\`](../operating/deployment.md) writes. Start each process with \`--settings FILE\`, or
 name the file in \`ATOLL_SETTINGS\`. All settings are checked before anything starts. An error message names the invalid setting with an
 example, and never shows secrets.
 
@@ -39,7 +39,7 @@ requests with \`overloaded\`.
 ${[heapBytesDefault / 4, heapBytesDefault / 2, heapBytesDefault, heapBytesDefault * 4].map(memoryRow).join('\n')}
 
 One client may use all of the last three while no other needs the process. Busy clients get equal shares; tokens with the same name count as
-one client. Operators have a reserve of their own. [ADR 0030](../adr/0030-memory.md) has the reasons.
+one client. Operators have a reserve of their own. [ADR 0030](../internals/decisions/0030-memory.md) has the reasons.
 
 ## Roles
 
@@ -70,14 +70,14 @@ need a restart. If a file is invalid, the old secrets stay valid, and the log na
 ## In production
 
 - **Postgres**: use \`sslmode=verify-full\` in the URL. Other modes are rejected, because clients differ in what they verify.
-- **The Postgres role** needs no superuser. [Postgres](postgres.md) lists its rights, the settings of the server, and poolers.
+- **The Postgres role** needs no superuser. [Postgres](../operating/postgres.md) lists its rights, the settings of the server, and poolers.
 - **SQL readers** need only the views in schema \`atoll_data\`, one per type: \`create role reader login password '…' connection limit 10;
   grant usage on schema atoll_data to reader; grant select on all tables in schema atoll_data to reader;
   revoke temporary on database atoll from public\`. Without the limit, a reader can take all connections of the server, and the region
   cannot start. With temporary objects, a reader can keep views from changing. They keep their rights when a type changes. For the views of
   new types, run \`alter default privileges for role atoll in schema atoll_data grant select on tables to reader\`.
 - **The port of Postgres**: let only known hosts reach it. Logins that never send a password take connections too, whatever the limit of a role.
-- **Kafka**: set \`ATOLL_KAFKA_TLS\` and \`ATOLL_KAFKA_SASL\`, which can differ per cluster. Both drivers support both. [Kafka](kafka.md) lists the rights
+- **Kafka**: set \`ATOLL_KAFKA_TLS\` and \`ATOLL_KAFKA_SASL\`, which can differ per cluster. Both drivers support both. [Kafka](../operating/kafka.md) lists the rights
   of the account, and the settings of the topics.
 - **HTTP and gRPC**: set \`ATOLL_TLS\`, see [below](#certificates).
 - **Several processes** of a region share its database and settings, and divide the shards among themselves. Each has its own
@@ -86,7 +86,7 @@ need a restart. If a file is invalid, the old secrets stay valid, and the log na
 ## Certificates
 
 With \`ATOLL_TLS\`, a process accepts only TLS connections, and uses TLS for its calls to other processes. \`atoll init\` writes
-a CA and certificates, and [renews them](deployment.md#renew-the-certificates). Your own must follow these rules:
+a CA and certificates, and [renews them](../operating/deployment.md#renew-the-certificates). Your own must follow these rules:
 
 - **The certificate of a region** has the DNS name \`REGION.atoll.internal\` in \`subjectAltName\`, for example \`us.atoll.internal\`, and the
   names that clients use. It must be valid for servers and for clients. All processes of the region use it.

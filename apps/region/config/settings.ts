@@ -231,7 +231,7 @@ export const settingDefinitions = {
     example: 'production',
     schema: regionName.default(defaultSystem),
     description:
-      'Name of the system: the same in all of its regions, and another one in each further system, such as staging. It is part of the topics, the signatures and the databases, so [systems stay apart](deployment.md#several-systems) even if they share servers and keys. It cannot change',
+      'Name of the system: the same in all of its regions, and another one in each further system, such as staging. It is part of the topics, the signatures and the databases, so [systems stay apart](../operating/deployment.md#several-systems) even if they share servers and keys. It cannot change',
   },
   region: {
     env: 'ATOLL_REGION',
@@ -297,7 +297,7 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(addresses).default(new Map()),
     description:
-      'gRPC addresses of every other region, as reachable from here: its [admin address](balancers.md), or those of its processes',
+      'gRPC addresses of every other region, as reachable from here: its [admin address](../operating/balancers.md), or those of its processes',
   },
   http: {
     env: 'ATOLL_HTTP',
@@ -324,14 +324,14 @@ export const settingDefinitions = {
     example: '127.0.0.1:7410',
     schema: z.union([address, z.literal('none')]).optional(),
     description:
-      'HTTP address of this process for [clients that call the owner of a shard](balancers.md#the-client-library-calls-the-owner), never that of a balancer. With `none`, all requests pass the balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
+      'HTTP address of this process for [clients that call the owner of a shard](../operating/balancers.md#the-client-library-calls-the-owner), never that of a balancer. With `none`, all requests pass the balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
   },
   stopDelaySeconds: {
     env: 'ATOLL_STOP_DELAY_SECONDS',
     example: '5',
     schema: wholeNumber(0, 300).default(5),
     description:
-      'After SIGTERM the process is not ready, and still serves for this time. It must be longer than [a balancer](balancers.md) needs to notice that. The stop then takes up to 5 s more',
+      'After SIGTERM the process is not ready, and still serves for this time. It must be longer than [a balancer](../operating/balancers.md) needs to notice that. The stop then takes up to 5 s more',
   },
   tls: {
     env: 'ATOLL_TLS',

@@ -9,7 +9,7 @@ are times between two samples, so they are 0.1 s in an idle process.
 
 A gauge whose value is unknown is NaN, and so is a sum with it. For example, a stopped region does not know how many events it lacks.
 
-\`deploy/prometheus/atoll.rules.yml\` has alert rules, each with a [runbook](../runbooks/README.md). \`deploy/grafana\` has a dashboard.
+\`deploy/prometheus/atoll.rules.yml\` has alert rules, each with a [runbook](../operating/runbooks/README.md). \`deploy/grafana\` has a dashboard.
 
 ## Scraping
 

@@ -1,6 +1,6 @@
 import type { Json } from '@atoll/core/encoding/json.js';
 
-/** A line of a client history. The format is described in docs/reference/histories.md. */
+/** A line of a client history. The format is described in docs/internals/histories.md. */
 export type HistoryLine = OperationLine | FaultLine | FinalLine;
 
 export type OperationKind =

@@ -85,7 +85,7 @@ const final = z.looseObject({
 });
 
 /**
- * Reads one line of a history file (docs/reference/histories.md). Unknown keys are kept.
+ * Reads one line of a history file (docs/internals/histories.md). Unknown keys are kept.
  *
  * @throws SyntaxError with the name of the wrong key
  */

@@ -102,7 +102,7 @@ export async function readHealth(
   }
 }
 
-/** A problem, and the runbook that says what to do: the name of a page in docs/runbooks. */
+/** A problem, and the runbook that says what to do: the name of a page in docs/operating/runbooks. */
 export interface HealthProblem {
   readonly text: string;
   /** The reason or the advice, in the words of the region. */

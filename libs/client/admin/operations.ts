@@ -191,7 +191,7 @@ export function revokeEscrow(
   });
 }
 
-/** Erases an entity in all regions. docs/reference/erasure.md lists what remains. A repeated request erases it again. */
+/** Erases an entity in all regions. docs/operating/erasure.md lists what remains. A repeated request erases it again. */
 export function eraseEntity(
   region: AdminClient,
   request: { readonly type: string; readonly id: string; readonly reason: string; readonly dryRun: boolean },

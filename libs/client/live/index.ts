@@ -1,4 +1,4 @@
-/** `@atoll/client/live`: live objects and lists for a page. docs/reference/live.md explains them. */
+/** `@atoll/client/live`: live objects and lists for a page. docs/guides/browsers.md explains them. */
 import { createBrowserEnvironment, type LiveOptions } from './browser.js';
 import { createLive } from './create-live.js';
 import type { Live } from './types.js';

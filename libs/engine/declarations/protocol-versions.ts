@@ -4,7 +4,7 @@ import type { RegionPorts } from '../ports/region-ports.js';
 
 /**
  * Raise `version` when regions have to behave differently, and `oldest` when this build no longer works with the builds before.
- * `docs/reference/upgrade.md` has both numbers.
+ * `docs/operating/upgrades.md` has both numbers.
  */
 export const ownProtocol: ProtocolRange = { version: 1, oldest: 1 };
 

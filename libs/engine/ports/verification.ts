@@ -4,7 +4,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import type { EntityRow } from './entity-row.js';
 
-/** Why an entity is wrong in a region. docs/runbooks/atoll-regions-differ.md explains each. */
+/** Why an entity is wrong in a region. docs/operating/runbooks/atoll-regions-differ.md explains each. */
 export const causes = ['log', 'row', 'order', 'impure', 'result'] as const;
 export type Cause = (typeof causes)[number];
 

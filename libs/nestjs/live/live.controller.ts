@@ -4,7 +4,7 @@ import type { LiveRules } from './live-rules.js';
 
 /**
  * The two routes that `@atoll/client/live` uses. Extend it, add `@Controller('live')` and your guards, and define `rules`. `D` is
- * the type of the declaration. See docs/reference/live.md.
+ * the type of the declaration. See docs/guides/browsers.md.
  */
 export abstract class LiveController<D = unknown> {
   abstract readonly rules: LiveRules<D>;

@@ -39,7 +39,7 @@ interface Measured {
 
 type Usage = Readonly<Record<string, number>>;
 
-/** The figures of docs/reference/sizing.md: two regions with one process each. */
+/** The figures of docs/operating/sizing.md: two regions with one process each. */
 export const sizingBenchmark: Benchmark = {
   name: 'sizing',
   async run(context) {

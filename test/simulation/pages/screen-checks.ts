@@ -52,7 +52,7 @@ export function choicesOf({ choice }: PageValue): readonly string[] {
   return typeof choice === 'string' ? [choice] : (choice?.siblings ?? []);
 }
 
-/** The promises of docs/reference/live.md, for every screen and at the end. */
+/** The promises of docs/guides/browsers.md, for every screen and at the end. */
 export class ScreenChecks {
   readonly made = new Map<string, MadeChange>();
   hasDeletes = false;

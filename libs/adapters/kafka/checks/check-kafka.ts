@@ -175,7 +175,7 @@ async function checkTopics(
       .sort()
       .join(', ')}: ${refused[0]?.message}`,
     remedy:
-      'set ATOLL_KAFKA_REPLICATION_FACTOR to what the cluster allows, or create the topics as docs/reference/kafka.md describes',
+      'set ATOLL_KAFKA_REPLICATION_FACTOR to what the cluster allows, or create the topics as docs/operating/kafka.md describes',
   };
   return [...topicFindings(facts, metadata.brokers.length), ...(refused.length > 0 ? [creation] : [])];
 }
@@ -228,7 +228,7 @@ async function checkGroup(admin: AdminClient, settings: KafkaSettings): Promise<
       cause: 'rights',
       severity: 'error',
       problem: `the account lacks the right Read on the consumer groups ${prefix}*, which the driver kafkajs needs`,
-      remedy: 'add the ACL as docs/reference/kafka.md describes, or set ATOLL_KAFKA_DRIVER=platformatic',
+      remedy: 'add the ACL as docs/operating/kafka.md describes, or set ATOLL_KAFKA_DRIVER=platformatic',
     },
   ];
 }

@@ -153,7 +153,7 @@ const refusals: Readonly<Record<string, Pick<Finding, 'problem' | 'remedy'>>> = 
   },
   TOPIC_AUTHORIZATION_FAILED: {
     problem: 'the account lacks the right Read or Write on a topic',
-    remedy: 'add the ACLs as docs/reference/kafka.md describes',
+    remedy: 'add the ACLs as docs/operating/kafka.md describes',
   },
 };
 

@@ -131,7 +131,7 @@ function rightsFinding(topics: readonly TopicFacts[]): Finding {
     cause: 'rights',
     severity: 'error',
     problem: `${needsCreate ? 'topics are missing, and ' : ''}the account lacks rights: ${list}`,
-    remedy: `add the ACLs ${needsCreate ? 'or create the topics, ' : ''}as docs/reference/kafka.md describes`,
+    remedy: `add the ACLs ${needsCreate ? 'or create the topics, ' : ''}as docs/operating/kafka.md describes`,
   };
 }
 

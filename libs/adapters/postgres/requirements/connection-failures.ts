@@ -84,7 +84,7 @@ export function adviceFor(error: unknown, url: string): ConnectionAdvice {
   );
 }
 
-export const seeRights = 'docs/reference/postgres.md says which rights the role needs';
+export const seeRights = 'docs/operating/postgres.md says which rights the role needs';
 
 function grantFor({ routine }: pg.DatabaseError, url: string): string {
   // The function of Postgres that checks the right to connect. Unlike the message, its name is in no language.
