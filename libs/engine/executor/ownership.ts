@@ -124,6 +124,7 @@ export class Ownership {
       const counted = await this.context.log.countRenewal();
       this.parts.owners.isDatabaseFailing = false;
       if (!counted) return this.databaseReplaced();
+      this.parts.owners.isServerChecked = counted.isServerChecked;
       // An unchecked database counts nothing, and its number must not pass for one that this process has seen before.
       if (counted.isServerChecked)
         this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);

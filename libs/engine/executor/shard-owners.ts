@@ -13,6 +13,8 @@ export class ShardOwners {
   readonly outdated = new Signal();
   /** Whether the database has failed the last attempt to renew the leases. */
   isDatabaseFailing = false;
+  /** Whether the last start of Postgres was checked at the last renewal (PROTOCOL §9). */
+  isServerChecked = false;
   /** Addresses of the other live processes of the region. */
   siblings: readonly string[] = [];
   /** See `RegionService.routes`. */

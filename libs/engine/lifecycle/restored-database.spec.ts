@@ -92,6 +92,22 @@ it('does not take the responses of regions as evidence that have lost commits th
   await reaches(world, 'ap', 'stopped');
 });
 
+it('after an outage of Postgres, a process is ready only when its shards have an owner and the database is checked', async () => {
+  const world = await started();
+  // The check then waits for this region.
+  await stop(world, 'ap');
+  const isReady = async (): Promise<boolean> => !(await world.run(world.region('eu').whyNotReady()));
+  expect(await isReady()).toBe(true);
+  world.stoppedDatabases.add('eu');
+  await world.clock.advance(10_000);
+  expect(await isReady()).toBe(false);
+
+  const database = world.databases.get('eu')!.restartServer();
+  world.stoppedDatabases.delete('eu');
+  while (!(await isReady())) await world.clock.advance(50);
+  expect(database.isServerChecked).toBe(true);
+});
+
 describe('an ordinary restart of Postgres while one region is down', () => {
   async function restart(world: MemoryWorld): Promise<void> {
     await stop(world, 'eu');

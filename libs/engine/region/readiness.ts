@@ -12,7 +12,7 @@ export interface ReadinessParts {
   readonly lifecycle: Pick<RegionLifecycle, 'refusal'>;
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
-  readonly owners: Pick<ShardOwners, 'isVacantSince'>;
+  readonly owners: Pick<ShardOwners, 'isVacantSince' | 'isServerChecked'>;
 }
 
 /** A share that was left free for a process is taken by the others one lease after that process has died. */
@@ -22,7 +22,8 @@ const vacantLeasesMax = 2;
  * Whether a balancer should send requests to this process.
  *
  * A shard that changes its owner is no reason against that: its commands wait for the new owner, and a balancer would take out all
- * processes at once.
+ * processes at once. A process that is not ready needs an owner for each shard and a checked database, also after an outage of
+ * Postgres. Clients that returned sooner would wait for both.
  */
 export class Readiness {
   /** Health checks need no token, so any number of them may cause only one query at a time. */
@@ -38,6 +39,12 @@ export class Readiness {
   }
 
   async whyNotReady(): Promise<OperatingError | undefined> {
+    const problem = await this.findProblem();
+    this.wasReady = problem === undefined;
+    return problem;
+  }
+
+  private async findProblem(): Promise<OperatingError | undefined> {
     const { clockGuard, commitHealth, lifecycle } = this.parts;
     const problem = lifecycle.refusal ?? commitHealth.problem;
     if (problem) return problem;
@@ -50,12 +57,14 @@ export class Readiness {
       const askedMillis = this.context.clock.monotonicMillis();
       const owners = await this.ownersQuery.run();
       const without = owners.filter((owner) => !this.isServed(owner, askedMillis)).length;
-      this.wasReady ||= without === 0;
-      if (without === 0) return undefined;
-      return new OperatingError(
-        'unavailable',
-        `${without} of ${owners.length} shards of this region have no owner`,
-      );
+      if (without > 0)
+        return new OperatingError(
+          'unavailable',
+          `${without} of ${owners.length} shards of this region have no owner`,
+        );
+      if (!this.wasReady && !this.parts.owners.isServerChecked)
+        return new OperatingError('unavailable', 'this region checks its database after a start of Postgres');
+      return undefined;
     } catch (error) {
       if (!isStorageError(error)) throw error;
       return new OperatingError(
