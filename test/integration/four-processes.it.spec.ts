@@ -1,10 +1,14 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import type { Routes } from '@atoll/api/types.js';
 import { connectAtoll, newMutationId, type AtollClient } from '@atoll/client';
 import { contextOf } from '@atoll/client/internal';
 import { startBalancer, type Balancer } from '@atoll/devstack/regions/balancer.js';
+import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { execute } from './own-database.js';
 import type declaration from './strong/declaration.js';
 import { until } from './until.js';
 
@@ -91,6 +95,59 @@ it('a read that is split by owner keeps the order of the ids, also in its errors
   expect(reads.map(({ value }) => value?.visits)).toEqual(asked.map((id) => Number(id) + 1));
   const invalid = atoll.session().basket.readMany(ids.with(499, '..'));
   await expect(invalid).rejects.toThrow('/ids/499');
+});
+
+/** The statements with the table of entities that Postgres logs during the work. */
+async function entityStatementsOf(work: () => Promise<unknown>): Promise<number> {
+  const run = (statement: string) => execute(superuserUrl(harness.databaseUrl('us')), statement);
+  const readLog = () => readFileSync(join(harness.stack.descriptor.logDirectory, 'us-postgres.log'), 'utf8');
+  const configure = async (change: string): Promise<void> => {
+    await run(`alter system ${change}`);
+    await run('select pg_reload_conf()');
+  };
+  const from = readLog().length;
+  await configure(`set log_statement = 'all'`);
+  try {
+    await until(() => readLog().includes('execute', from));
+    await work();
+  } finally {
+    await configure('reset log_statement');
+  }
+  const entries = readLog().slice(from).split(' LOG: ');
+  return entries.filter((entry) => /\batoll\.entity\b/.test(entry)).length;
+}
+
+it.each(['the library', 'one process'])(
+  'a read of 500 entities that are not in memory causes at most 16 statements, through %s',
+  async (way) => {
+    await untilRouted();
+    const unknown = ids.map((id) => `${way} ${id}`);
+    const statements = await entityStatementsOf(() =>
+      way === 'the library'
+        ? atoll.session().basket.readMany(unknown)
+        : harness.client('us').readMany('basket', unknown),
+    );
+    console.info(`${statements} statements through ${way}`);
+    expect(statements).toBeGreaterThan(0);
+    expect(statements).toBeLessThanOrEqual(16);
+  },
+);
+
+it('a write stores its event, its entity, its mutation id, and two rows of its shard', async () => {
+  const select = (statement: string) => execute(harness.databaseUrl('us'), statement);
+  await atoll.session().basket.change('rows', visit);
+  const tables = await select(`select tablename from pg_tables where schemaname = 'atoll'`);
+  const rows = (tables as { readonly tablename: string }[]).map(
+    ({ tablename }) => `select '${tablename}' as name, xmin from atoll.${tablename}`,
+  );
+  const written = await select(`
+    select name from (${rows.join(' union all ')}) as stored
+    where xmin = (select xmin from atoll.entity where id = 'rows') order by name`);
+  const names = (written as { readonly name: string }[]).map(({ name }) => name);
+  // A later transaction may have written the rows of the shard again.
+  const ofShard = ['cursor', 'shard_owner'];
+  expect(names.filter((name) => !ofShard.includes(name))).toEqual(['entity', 'event', 'mutation']);
+  expect(names.length).toBeLessThanOrEqual(5);
 });
 
 it('no request fails and no write counts twice while a process is killed and another is added', async () => {
