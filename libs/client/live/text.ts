@@ -16,6 +16,8 @@ export interface TextSnapshot extends SaveStatus {
    * formats and embedded objects.
    */
   readonly text: Y.Text;
+  /** False until the browser has the saved text, also while it is offline. Until then, `text` lacks it. */
+  readonly isLoaded: boolean;
 }
 
 export type LiveText = Subscribable<TextSnapshot>;
@@ -85,8 +87,9 @@ class FollowedText implements LiveText {
 
   private snapshot(): TextSnapshot {
     const { state, pending, refusals, record } = this.page.entity(this.entity);
-    const isLoading = record.texts[this.field] === undefined && (state === 'syncing' || state === 'fresh');
-    return { text: this.text, state: isLoading ? 'loading' : state, pending, refusals };
+    const isLoaded = record.texts[this.field] !== undefined;
+    const isLoading = !isLoaded && (state === 'syncing' || state === 'fresh');
+    return { text: this.text, isLoaded, state: isLoading ? 'loading' : state, pending, refusals };
   }
 
   private follow(): void {

@@ -336,6 +336,20 @@ describe('a page that has seen a version which was lost with a database', () => 
 });
 
 describe('a text', () => {
+  it('says whether the browser has it, also while the page is offline', async () => {
+    await items().change('unloaded', { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'tea' });
+    const browser = startBrowser();
+    const note = liveText((await browser.openOffline('unloaded')).item, 'body');
+    keep(note);
+    const shown = () => [note.current().isLoaded, note.current().text.toString()];
+    expect(shown()).toEqual([false, '']);
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+    browser.setOnline(false);
+    await reach(note, 'offline');
+    expect(shown()).toEqual([true, 'tea']);
+  });
+
   it('is not refused at the first response that lacks what it follows', async () => {
     const browser = startBrowser();
     const { item } = await browser.openOffline('late');
