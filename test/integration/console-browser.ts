@@ -82,15 +82,15 @@ interface Violation {
 }
 
 /** Violations of the rules for accessible pages, in light and dark. */
-export async function violations(page: Page): Promise<readonly string[]> {
-  if (await page.evaluate('window.axe === undefined')) await page.evaluate(axe);
+export async function violations(page: Page, frame = page.mainFrame()): Promise<readonly string[]> {
+  if (await frame.evaluate('window.axe === undefined')) await frame.evaluate(axe);
   const found: string[] = [];
   // The dark page differs only in its colours.
   for (const [colorScheme, runOnly] of [['light'], ['dark', colourRules]] as const) {
     await page.emulateMedia({ colorScheme });
     // It takes longer to describe and to transfer the elements that pass than to check them.
-    const options = JSON.stringify({ runOnly, resultTypes: ['violations'] });
-    const broken = await page.evaluate<readonly Violation[]>(
+    const options = JSON.stringify({ runOnly, resultTypes: ['violations'], iframes: false });
+    const broken = await frame.evaluate<readonly Violation[]>(
       `axe.run(${options}).then((all) => all.violations)`,
     );
     found.push(

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cp, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { repositoryRoot } from '../paths.js';
 
@@ -194,6 +194,14 @@ describe.concurrent(
       await run('npm', ['install', ...installOptions, ...tarballs.values(), ...current, 'vitest'], shop);
       const args = ['run', '--globals', '--testTimeout=180000', '--hookTimeout=180000'];
       await runWithRegions(programOf(shop, 'vitest'), args, shop);
+    });
+
+    it('build the example board', async () => {
+      const board = join(scratch, 'board');
+      const filter = (path: string): boolean => basename(path) !== 'dist';
+      await cp(join(repositoryRoot, 'examples', 'board'), board, { recursive: true, filter });
+      await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], board);
+      await run('npm', ['run', 'build'], board);
     });
 
     it('have a command line', async () => {

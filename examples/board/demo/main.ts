@@ -1,0 +1,61 @@
+/** `npm start`: two regions, the service beside each, and a page that shows both and cuts the link between them. */
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { startAtoll } from '@atoll/testing';
+import { set, type Boards } from '../model.js';
+import { startService } from '../service/start-service.js';
+
+const quota = 12;
+const source = (path: string) => join(import.meta.dirname, '../..', path);
+
+// First, so that a port in use is reported at once.
+const server = createServer().listen(Number(process.env.PORT ?? 3000), '127.0.0.1');
+await once(server, 'listening');
+
+console.log('Starting the regions us and eu, each with its own Postgres and Kafka …');
+const regions = ['us', 'eu'] as const;
+const atoll = await startAtoll<Boards, 'us' | 'eu'>({ config: source('atoll.config.ts'), regions });
+
+for (const type of ['board', 'card']) {
+  const args = ['import', type, source(`demo/${type}s.csv`), '--csv', '--endpoint', `us=${atoll.regions.us}`];
+  const { stdout } = await promisify(execFile)('atoll', args);
+  console.log(`atoll import ${type}: ${stdout.trim()}`);
+}
+// The imported cards count against the quota. If they exceed it, the region refuses this change.
+const { entities: imported } = await atoll.in.us.card.list({ limit: quota + 1 });
+const cardsLeft = { field: 'cardsLeft', op: 'increment', by: quota - imported.length } as const;
+await atoll.in.us.team.create('acme', [set('quota', quota), cardsLeft]);
+await atoll.converged();
+
+// In production, a service has the addresses of all regions. Here it would then reach around the cut.
+const services = await Promise.all(
+  regions.map((nearest) => startService(0, { nearest, regions: { [nearest]: atoll.regions[nearest] } })),
+);
+const [us, eu] = await Promise.all(services.map((service) => service.getUrl()));
+const html = await readFile(source('demo/index.html'), 'utf8');
+
+let isCut = false;
+server.on('request', ({ method, url }, response) => {
+  if (method === 'PUT') {
+    isCut = url === '/cut';
+    void (isCut ? atoll.cut('eu') : atoll.heal()).then(() => response.end());
+  } else {
+    const page = html
+      .replaceAll('{us}', us)
+      .replaceAll('{eu}', eu)
+      .replace('{checked}', isCut ? 'checked' : '');
+    response.setHeader('content-type', 'text/html').end(page);
+  }
+});
+console.log(`\nFor the program atoll: --endpoint us=${atoll.regions.us} eu=${atoll.regions.eu}`);
+console.log(`Open http://127.0.0.1:${(server.address() as AddressInfo).port}. Ctrl-C stops everything.`);
+
+await new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve));
+server.close().closeAllConnections();
+await Promise.all(services.map((service) => service.close()));
+await atoll.stop();

@@ -1,0 +1,23 @@
+/** What service and page share. */
+import type { EntityValue } from '@atoll/schema';
+import type declaration from './atoll.config.js';
+
+export type Boards = typeof declaration;
+export type Card = EntityValue<Boards['entities']['card']>;
+export type Person = (typeof people)[number];
+
+export const people = [
+  { id: 'ada', name: 'Ada', team: 'acme', isAdmin: true },
+  { id: 'bob', name: 'Bob', team: 'acme', isAdmin: false },
+  { id: 'cleo', name: 'Cleo', team: 'acme', isAdmin: false },
+];
+
+export const findPerson = (id: unknown) => people.find((person) => person.id === id);
+
+export const isOfTeam = (id: unknown, { team }: Person) => String(id).startsWith(`${team}:`);
+
+/** Delete and restore each raise `toggles` by one. So regions that do the same step agree on its number. */
+export const isDeleted = ({ toggles }: Card) => (toggles ?? 0) % 2 === 1;
+
+export const set = <Field extends string, const Value>(field: Field, value: Value) =>
+  ({ field, op: 'set', value }) as const;

@@ -1,0 +1,81 @@
+import { Body, Controller, HttpException, Inject, Param, Post, Req } from '@nestjs/common';
+import { z } from 'zod';
+import type { AtollClient, Session } from '@atoll/client';
+import { eraseEntity, type RegionClient } from '@atoll/client/admin';
+import { AtollSession, InjectAtoll } from '@atoll/nestjs';
+import { isDeleted, isOfTeam, set, type Boards, type Person } from '../model.js';
+
+export const ADMIN_CLIENT = Symbol('admin client');
+
+type SignedIn = { readonly user: Person };
+const newCard = z.object({
+  id: z.string(),
+  board: z.string(),
+  column: z.string(),
+  rank: z.number(),
+  title: z.string(),
+});
+const oneCard = ({ team }: Person) => [{ type: 'team', id: team, field: 'cardsLeft', by: 1 }];
+
+/** What pages cannot do by themselves: all that changes the quota, and erasing. Each request can be repeated. */
+@Controller('cards')
+export class CardsController {
+  constructor(
+    @InjectAtoll() private readonly atoll: AtollClient<Boards>,
+    @Inject(ADMIN_CLIENT) private readonly admin: RegionClient,
+  ) {}
+
+  @Post()
+  async create(
+    @Body({ schema: newCard }) { id, board, column, rank, title }: z.infer<typeof newCard>,
+    @Req() { user }: SignedIn,
+    @AtollSession() session: Session<Boards>,
+  ) {
+    if (!isOfTeam(id, user) || !isOfTeam(board, user)) throw new HttpException('This is not your team.', 403);
+    const values = [set('board', board), set('column', column), set('rank', rank), set('title', title)];
+    await session.take(`card ${id}`, oneCard(user), () => session.card.create(id, values));
+  }
+
+  @Post(':id/delete')
+  async delete(@Param('id') id: string, @Req() { user }: SignedIn) {
+    const card = await this.read(id, user);
+    // A repeated request finds the card deleted, and finishes the same step.
+    const { session, toggle } = this.step(id, (card.toggles ?? 0) + (isDeleted(card) ? 0 : 1));
+    const { changed } = await toggle();
+    if (changed) await session.team.change(user.team, { field: 'cardsLeft', op: 'increment', by: 1 });
+  }
+
+  @Post(':id/restore')
+  async restore(@Param('id') id: string, @Req() { user }: SignedIn) {
+    const card = await this.read(id, user);
+    const { session, toggle } = this.step(id, (card.toggles ?? 0) + 1);
+    if (isDeleted(card)) await session.take(`card ${id}`, oneCard(user), toggle);
+  }
+
+  @Post(':id/erase')
+  async erase(@Param('id') id: string, @Req() { user }: SignedIn) {
+    if (!user.isAdmin) throw new HttpException('Only an admin can erase a card.', 403);
+    if (!isDeleted(await this.read(id, user))) throw new HttpException('Delete the card first.', 409);
+    await eraseEntity(this.admin, { type: 'card', id, reason: 'erased on the board', dryRun: false });
+  }
+
+  private async read(id: string, user: Person) {
+    const { value } = await this.atoll.session().card.read(id);
+    if (value === null || !isOfTeam(id, user)) throw new HttpException('This card does not exist.', 404);
+    return value;
+  }
+
+  /**
+   * One delete or restore. Its idempotency key comes from the card, not from the person. So if two regions that are cut off both
+   * delete a card, Atoll takes that for one repeated request, and the quota gets one card back, not two.
+   */
+  private step(id: string, toggles: number) {
+    const session = this.atoll.session({
+      request: { key: 'toggle', person: 'service', content: [id, toggles] },
+    });
+    return {
+      session,
+      toggle: () => session.card.change(id, { field: 'toggles', op: 'raise', value: toggles }),
+    };
+  }
+}

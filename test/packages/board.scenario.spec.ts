@@ -1,0 +1,403 @@
+/** examples/board, as `npm run board` starts it. With `npm run board:pictures`, a test also takes the pictures of the README. */
+import { spawn, type ChildProcess } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import type { Browser, Frame, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, describe, expect, it, type TestContext } from 'vitest';
+import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { descendants, identify, waitUntilGone } from '@atoll/devstack/processes/processes.js';
+import { launchChromium, violations } from '../integration/console-browser.js';
+import { repositoryRoot } from '../paths.js';
+
+/** For anything that a page waits for, on a busy machine. */
+const waitMillisMax = 100_000;
+const quota = 12;
+const team = { type: 'team', id: 'acme' };
+
+let program: ChildProcess;
+let ended: Promise<unknown>;
+let output = '';
+let url: string;
+let regions: readonly RegionClient[] = [];
+let services: { readonly us: string; readonly eu: string };
+let browser: Browser | undefined;
+const pageErrors: string[] = [];
+
+beforeAll(async () => {
+  // Vite would build for the NODE_ENV of the tests.
+  const env = { ...process.env, PORT: '0', NODE_ENV: undefined };
+  program = spawn('npm', ['run', 'board'], { cwd: repositoryRoot, env });
+  ended = once(program, 'close');
+  const started = new Promise<void>((resolve) => {
+    for (const stream of [program.stdout, program.stderr])
+      stream?.on('data', (text) => (output += text).includes('Ctrl-C') && resolve());
+  });
+  await Promise.race([started, ended]);
+  expect(output).toMatch(/Open http/);
+  url = /Open (\S+)\./.exec(output)![1]!;
+  regions = [...output.matchAll(/(us|eu)=(\S+)/g)].map(([, region, url]) =>
+    createRegionClient({ region: region!, url: url! }),
+  );
+  const [us, eu] = (await (await fetch(url)).text()).match(/(?<=href=")http[^"]+/g)!;
+  services = { us: us!, eu: eu! };
+});
+afterEach(async () => {
+  for (const context of browser?.contexts() ?? []) await context.close();
+  expect(pageErrors.splice(0)).toEqual([]);
+});
+afterAll(async () => {
+  await browser?.close();
+  for (const region of regions) region.close();
+  await stopProgram();
+});
+
+function stopProgram(): Promise<unknown> {
+  program.kill('SIGINT');
+  return ended;
+}
+
+const converged = async () => expect(await awaitConvergence(regions, waitMillisMax)).toEqual([]);
+
+async function cardsLeft(region: RegionClient) {
+  const { value } = await region.read(team);
+  return value?.cardsLeft as { readonly value: number; readonly escrowHere: number };
+}
+
+/** Waits until each region has a part of the free quota, and none is on its way. */
+async function quotaIsShared(): Promise<void> {
+  const isShared = async () => {
+    const [us, eu] = [await cardsLeft(regions[0]!), await cardsLeft(regions[1]!)];
+    // eu asks for its part only once. On a busy machine, that request can time out.
+    const operations = [{ field: 'cardsLeft', op: 'transfer', to: 'eu', by: 1 }];
+    if (us.escrowHere === us.value)
+      await regions[0]!.change(team, { operations }, { mutationId: randomUUID() });
+    return us.escrowHere > 0 && eu.escrowHere > 0 && us.escrowHere + eu.escrowHere === us.value;
+  };
+  await converged();
+  await expect.poll(isShared).toBe(true);
+}
+
+/** In each region, the cards that are not deleted and the rest of the quota add up to the quota. */
+async function expectCards(count: number): Promise<void> {
+  await converged();
+  for (const region of regions) {
+    const { entities } = await region.list('card', {});
+    const cards = entities.filter(({ value }) => Number(value?.toggles) % 2 === 0);
+    expect([cards.length, (await cardsLeft(region)).value]).toEqual([count, quota - count]);
+  }
+}
+
+function post(address: string, person: string, body = {}, key = randomUUID()): Promise<Response> {
+  const headers = {
+    authorization: `Bearer ${person}`,
+    'content-type': 'application/json',
+    'idempotency-key': key,
+  };
+  return fetch(address, { method: 'POST', headers, body: JSON.stringify(body) });
+}
+
+async function openPage(context: TestContext, address: string): Promise<Page> {
+  browser ??= await launchChromium(context);
+  const page = await browser.newPage({ viewport: { width: 1400, height: 780 } });
+  page.setDefaultTimeout(waitMillisMax);
+  page.on('pageerror', (error) => pageErrors.push(String(error)));
+  page.on('dialog', (dialog) => void dialog.accept());
+  await page.goto(address);
+  return page;
+}
+
+/** The board of one person. */
+class Screen {
+  constructor(readonly frame: Frame) {}
+
+  button = (name: string | RegExp) => this.frame.getByRole('button', { name, exact: true });
+  field = (name: string) => this.frame.getByLabel(name);
+  column = (name: string) => this.frame.getByRole('region', { name, exact: true });
+  titlesIn = (column: string) => this.column(column).getByRole('button').allTextContents();
+  says = (state: string) =>
+    this.frame
+      .getByRole('status')
+      .filter({ hasText: new RegExp(`^${state}$`) })
+      .waitFor();
+  content = () => this.frame.getByRole('main').ariaSnapshot();
+
+  async type(at: 'Home' | 'End', text: string): Promise<void> {
+    await this.field('Description').press(`Control+${at}`);
+    await this.field('Description').pressSequentially(text);
+  }
+
+  /** @returns false if the service refuses */
+  async addCard(column: string, title: string): Promise<boolean> {
+    const input = this.column(column).getByLabel('Add a card');
+    await input.fill(title);
+    await input.press('Enter');
+    await this.button(title).or(this.button('OK')).waitFor();
+    return this.button(title).isVisible();
+  }
+
+  async dismiss(reason: string): Promise<void> {
+    await this.button('OK').waitFor();
+    expect(await this.frame.getByRole('alert').textContent()).toContain(reason);
+    await this.expectAccessible();
+    await this.button('OK').click();
+    await this.button('OK').waitFor({ state: 'detached' });
+  }
+
+  async expectAccessible(): Promise<void> {
+    expect(await violations(this.frame.page(), this.frame)).toEqual([]);
+  }
+}
+
+async function takePicture(page: Page, name: string): Promise<void> {
+  const folder = process.env['ATOLL_PICTURES'];
+  if (folder === undefined) return;
+  await page.emulateMedia({ colorScheme: 'light' });
+  await page.locator('header').click({ position: { x: 0, y: 0 } });
+  await page.screenshot({ path: join(folder, name) });
+}
+
+describe('the service of the board', () => {
+  it('refuses what would get around the sign-in, the team or the quota', async () => {
+    const refusalOf = async (type: string, id: string, operation?: object) => {
+      const changes = [
+        {
+          key: `us.${randomUUID()}`,
+          kind: operation ? 'update' : 'delete',
+          operations: operation ? [operation] : [],
+        },
+      ];
+      const body = { person: 'bob', type, id, after: {}, changes };
+      const result = (await (await post(`${services.us}/live/sync`, 'bob', body)).json()) as {
+        readonly denied?: string;
+        readonly outcomes?: readonly { readonly refused?: string }[];
+      };
+      return result.denied ?? result.outcomes?.[0]?.refused;
+    };
+    const title = { field: 'title', op: 'set', value: 'Free' };
+    expect([
+      await refusalOf('card', 'other:1', title),
+      await refusalOf('card', 'acme:new', title),
+      await refusalOf('card', 'acme:1', { field: 'toggles', op: 'raise', value: 2 }),
+      await refusalOf('card', 'acme:1', { field: 'votes', op: 'add', element: 'ada' }),
+      await refusalOf('card', 'acme:1'),
+      await refusalOf('team', 'acme', { field: 'quota', op: 'set', value: 99 }),
+    ]).toEqual([
+      'You may not see this.',
+      'This card does not exist.',
+      'You may not make this change.',
+      'Vote only for yourself.',
+      'You may not delete this.',
+      'You may not make this change.',
+    ]);
+
+    const card = { id: 'acme:1', board: 'acme:launch', column: 'Done', rank: 1, title: 'Again' };
+    const responses = [
+      await post(`${services.us}/cards`, 'eve', card),
+      await post(`${services.us}/cards`, 'bob', { ...card, rank: 'first' }),
+      await post(`${services.us}/cards`, 'bob', { ...card, board: 'other:launch' }),
+      await post(`${services.us}/cards`, 'bob', card),
+      await post(`${services.us}/cards/acme:1/erase`, 'ada'),
+    ];
+    expect(responses.map(({ status }) => status)).toEqual([401, 400, 403, 412, 409]);
+    await expectCards(6);
+  });
+
+  it('counts a card once that both sides of a cut delete or restore', async () => {
+    await quotaIsShared();
+    await fetch(`${url}/cut`, { method: 'PUT' });
+    for (const step of ['5/delete', '5/delete', '6/delete', '6/restore', '6/restore']) {
+      expect((await post(`${services.us}/cards/acme:${step}`, 'ada')).status).toBe(201);
+      expect((await post(`${services.eu}/cards/acme:${step}`, 'bob')).status).toBe(201);
+    }
+    await fetch(`${url}/heal`, { method: 'PUT' });
+    await expectCards(5);
+    await post(`${services.eu}/cards/acme:5/restore`, 'bob');
+    await expectCards(6);
+  });
+});
+
+describe('the board', () => {
+  it('works by keyboard and offline, explains refusals, and restores and erases cards', async (context) => {
+    const page = await openPage(context, services.eu);
+    const screen = new Screen(page.mainFrame());
+    const press = async (...keys: readonly string[]) => {
+      for (const key of keys) await page.keyboard.press(key);
+    };
+    await page.getByRole('heading', { name: 'Who are you?' }).waitFor();
+    await screen.expectAccessible();
+    await page.getByRole('link', { name: 'Bob' }).press('Enter');
+    await screen.button('My cards').press('Enter');
+    await expect.poll(() => screen.titlesIn('Launch')).toEqual(['Fix the sign-up form']);
+    await screen.expectAccessible();
+
+    const [exporting, invoice] = ['Explain how to export', 'Invoice shows the wrong tax'];
+    await screen.button('Support').press('Enter');
+    await screen.button(invoice).waitFor();
+    await screen.says('Saved');
+    await page.context().setOffline(true);
+    await screen.says('Offline');
+    await screen.button(exporting).press('Shift+ArrowRight');
+    expect(await screen.titlesIn('Waiting')).toEqual([invoice, exporting]);
+    await press('Shift+ArrowUp');
+    expect(await screen.titlesIn('Waiting')).toEqual([exporting, invoice]);
+    await press('Enter');
+    await page.getByText('Three customers have asked this week.You can edit').waitFor();
+    await screen.field('Assignee').selectOption('Bob');
+    await screen.says('Offline · 2 not saved');
+    expect(await screen.addCard('New', 'Offline card')).toBe(false);
+    await screen.dismiss('need a connection');
+
+    await page.context().setOffline(false);
+    await screen.dismiss(`Only Ada or an admin can reassign “${exporting}”.`);
+    await screen.says('Saved');
+    expect(await screen.field('Assignee').inputValue()).toBe('ada');
+    await screen.type('End', '\nSend them a link.');
+    await press('Escape');
+    expect(await page.locator(':focus').textContent()).toBe(exporting);
+    await screen.field('Add a column').fill('Later');
+    await press('Enter');
+    await screen.column('Later').waitFor();
+    await screen.says('Saved');
+    await page.reload();
+    await screen.button('Support').press('Enter');
+    await expect.poll(() => screen.titlesIn('Waiting')).toEqual([exporting, invoice]);
+    expect((await regions[1]!.read({ type: 'card', id: 'acme:5' })).value?.description).toBe(
+      'Three customers have asked this week.\nSend them a link.',
+    );
+
+    for (const title of [invoice, exporting]) {
+      await screen.button(title).press('Enter');
+      await page.setViewportSize({ width: 390, height: 800 });
+      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
+      await screen.expectAccessible();
+      await screen.button('Delete').press('Enter');
+      await screen.button(title).waitFor({ state: 'detached' });
+    }
+    await page.setViewportSize({ width: 1400, height: 780 });
+    await screen.button('Deleted (2)').press('Enter');
+    const deleted = (title: string, name: string) =>
+      page.getByRole('listitem').filter({ hasText: title }).getByRole('button', { name });
+    await deleted(invoice, 'Erase').press('Enter');
+    await screen.dismiss('Only an admin can erase a card.');
+    await deleted(exporting, 'Restore').press('Enter');
+    await screen.button('Deleted (1)').waitFor();
+
+    await screen.button('Sign out').press('Enter');
+    await page.getByRole('link', { name: 'Ada' }).press('Enter');
+    await screen.button('Support').press('Enter');
+    await screen.button('Deleted (1)').press('Enter');
+    await deleted(invoice, 'Erase').press('Enter');
+    await screen.button('Deleted (0)').waitFor();
+    await screen.field('Add a board').fill('Travel');
+    await press('Enter');
+    await page.getByRole('heading', { name: 'Travel' }).waitFor();
+    await screen.expectAccessible();
+    await expectCards(5);
+    for (const region of regions)
+      expect((await region.read({ type: 'card', id: 'acme:6' })).value).toBeNull();
+  });
+
+  it('is equal for two people in two regions after they have worked through a cut', async (context) => {
+    const page = await openPage(context, url);
+    const [ada, bob] = [new Screen(page.frame('us')!), new Screen(page.frame('eu')!)];
+    const both = [ada, bob];
+    const notes = 'Write the release notes';
+    for (const screen of both) await screen.button(notes).click();
+    await ada.type('End', ' Keep it short.');
+    await bob.type('Home', 'For the blog. ');
+    const before = 'For the blog. Say what is new. Keep it short.';
+    for (const screen of both)
+      await expect.poll(() => screen.field('Description').textContent()).toBe(before);
+    await quotaIsShared();
+
+    await Promise.all([
+      page.waitForResponse('**/cut'),
+      page.getByRole('switch', { name: 'Cut the link' }).check(),
+    ]);
+    for (const screen of both) await screen.says('Syncing');
+    const work = [
+      {
+        screen: ada,
+        column: 'Doing',
+        text: ' Ada: thank the testers.',
+        due: '2027-03-08',
+        titles: [
+          'Record a demo',
+          'Check the links',
+          'Pick a date',
+          'Order stickers',
+          'Call the press',
+          'Book a room',
+          'Rest',
+        ],
+      },
+      {
+        screen: bob,
+        column: 'Done',
+        text: ' Bob: add a picture of the board.',
+        due: '2027-03-12',
+        titles: [
+          'Update the prices',
+          'Test on phones',
+          'Renew the domain',
+          'Translate',
+          'Tag it',
+          'Back up',
+          'Sleep',
+        ],
+      },
+    ];
+    for (const { screen, column, text, due, titles } of work) {
+      await screen.button(notes).dragTo(screen.column(column).getByRole('listitem').first());
+      await expect.poll(async () => (await screen.titlesIn(column))[0]).toBe(notes);
+      await screen.type('End', text);
+      await screen.field('Due date').fill(due);
+      await screen.button(/^Vote/).click();
+      const columns = ['To do', 'Doing', 'To do'];
+      let added = 0;
+      while (await screen.addCard(columns[added % 3]!, titles[added]!)) added += 1;
+      expect(added).toBeGreaterThan(0);
+      await screen.dismiss('This region has used its share of the quota.');
+      await screen
+        .column(columns[added % 3]!)
+        .getByLabel('Add a card')
+        .clear();
+    }
+    await bob.button('urgent').click();
+    expect(await ada.titlesIn('Doing')).toContain(notes);
+    expect(await ada.field('Description').textContent()).toBe(before + work[0]!.text);
+    await takePicture(page, 'board-cut.png');
+
+    await page.getByRole('switch').uncheck();
+    for (const screen of both) await screen.says('Saved');
+    await expectCards(quota);
+    const [first, second] = work.map(({ text }) => text);
+    for (const screen of both) {
+      await expect
+        .poll(() => screen.field('Description').textContent())
+        .toBeOneOf([before + first + second, before + second + first]);
+      // Bob has moved it later.
+      await expect.poll(async () => (await screen.titlesIn('Done'))[0]).toBe(notes);
+      for (const name of ['Vote (3)', 'Mar 8', 'Mar 12']) await screen.button(name).waitFor();
+      await screen.frame.getByText('12 of 12 cards').waitFor();
+    }
+    await expect.poll(async () => (await ada.content()) === (await bob.content())).toBe(true);
+    await takePicture(page, 'board-merged.png');
+    await ada.expectAccessible();
+    expect(await violations(page)).toEqual([]);
+
+    await ada.button('Mar 12').click();
+    for (const screen of both) expect(await screen.field('Due date').inputValue()).toBe('2027-03-12');
+    expect(await bob.addCard('Done', 'One too many')).toBe(false);
+    await bob.dismiss('Your team has used its quota of cards.');
+    await expectCards(quota);
+  });
+});
+
+it('`npm run board` has reported no error, and leaves no process', async () => {
+  const started = descendants([identify(program.pid!)!]);
+  await stopProgram();
+  expect([program.exitCode, /error/i.test(output)], output).toEqual([0, false]);
+  expect(await waitUntilGone(started, waitMillisMax)).toBe(true);
+});
