@@ -97,7 +97,7 @@ export default defineConfig({
         nodeOptions: ['--no-flush-bytecode', '--no-concurrent-recompilation'],
       }),
       project('conventions', {
-        include: ['test/conventions/**/*.spec.ts'],
+        include: ['test/{conventions,docs}/**/*.spec.ts'],
         timeoutMillis: seconds(300),
       }),
       project('simulation', {

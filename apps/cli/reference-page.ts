@@ -4,7 +4,7 @@ import { exitCodes } from './terminal/exit.js';
 
 const intro = `# Command line
 
-In a project that has [installed](../../README.md#your-own-service) \`@atoll/cli\`, start the program with \`npx --no -- atoll\`. Without \`--no\`, a missing program is downloaded, and that package is not ours. In this repository, start it with \`node bin/atoll.js\`; without \`--config\`, its \`dev\` uses the declaration of the tour. This page calls the program \`atoll\`.
+In a project that has [installed](../../README.md#install) \`@atoll/cli\`, start the program with \`npx --no -- atoll\`. Without \`--no\`, a missing program is downloaded, and that package is not ours. In this repository, start it with \`node bin/atoll.js\`; without \`--config\`, its \`dev\` uses the declaration of the tour. This page calls the program \`atoll\`.
 
 ## Which regions
 

@@ -48,7 +48,7 @@ const connectMillisDefault = 300;
 const timeoutMillisDefault = 15_000;
 const refreshMillisDefault = 60_000;
 
-/** Sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
+/** Creates the client of a process. It sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
 export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D> {
   const { regions: urls, nearest, token, direct = true, connectMillis = connectMillisDefault } = options;
   if (urls[nearest] === undefined) {

@@ -19,6 +19,7 @@ export interface EntityOptions<
   C extends Consistency = Consistency,
   I extends Indexes = IndexesFor<F>,
 > {
+  /** 1 to 256 fields by name, each with its merge policy. */
   readonly fields: F;
   /** At most 8, by name. A query names one of them (`docs/guides/queries.md`). */
   readonly indexes?: I;

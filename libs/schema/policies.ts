@@ -31,6 +31,8 @@ type OrNull<Options> = Options extends { readonly default: unknown } ? never : n
 /**
  * A register. A later write replaces those that it had seen. Of concurrent writes, the one with the later
  * hybrid timestamp wins, and the conflict feed reports the other. Without a schema, it accepts any JSON.
+ *
+ * @param options `{ default }`, the value that reads return while the field has none. Without it, they return `null`
  */
 export function lastWriterWins<
   Schema extends StandardSchema = StandardSchema<Json>,
@@ -53,8 +55,10 @@ export function lastWriterWins<
 }
 
 /**
- * A register that keeps all concurrent values as siblings, until a client that has read them writes a new
- * value.
+ * A register that keeps all concurrent values. Reads return them as `{ siblings }`, until a client that has read them
+ * writes a new value.
+ *
+ * @param options as for `lastWriterWins`
  */
 export function multiValue<
   Schema extends StandardSchema = StandardSchema<Json>,

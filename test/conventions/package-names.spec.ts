@@ -71,7 +71,7 @@ it('a page that installs our packages from files also installs those that they n
   );
   const command = /npm install .*\/atoll-\{?([\w,]+)\}?-\S*\.tgz/g;
   const pages = texts.filter((path) => readText(path).match(command) !== null);
-  expect(pages).toContain('README.md');
+  expect(pages).toContain('docs/guides/services.md');
   for (const page of pages) {
     const installed: string[] = [];
     for (const [line, names = ''] of readText(page).matchAll(command)) {

@@ -74,7 +74,11 @@ describe('a document', () => {
 
   /** The anchors that GitHub creates for headings. */
   function anchorsOf(path: string): string[] {
-    const headings = [...readText(path).matchAll(/^#+\s+(.+)$/gm)].map((match) => match[1] ?? '');
+    const headings = [
+      ...readText(path)
+        .replace(/```[\s\S]*?```/g, '')
+        .matchAll(/^#+\s+(.+)$/gm),
+    ].map((match) => match[1] ?? '');
     return headings.map((heading) =>
       heading
         .toLowerCase()
@@ -100,5 +104,19 @@ describe('a document', () => {
         .map((target) => `${path}: ${target}`);
     });
     expect(broken).toEqual([]);
+  });
+
+  it('exists if a comment, a message or an alert names its path', () => {
+    const named = texts.flatMap((path) =>
+      [...readText(path).matchAll(/(?<![\w/])docs\/[\w-]+\/[\w/-]+\.md/g)].map(([page]) => ({ path, page })),
+    );
+    expect(named.length).toBeGreaterThan(50);
+    expect(named.filter(({ page }) => !files.includes(page))).toEqual([]);
+  });
+
+  it('is in the index of the documentation, unless its folder has an index', () => {
+    const index = readText('docs/README.md');
+    const pages = documents.filter((path) => /^docs\/([\w-]+\/)?(?!README)[\w-]+\.md$/.test(path));
+    expect(pages.filter((path) => !index.includes(`(${path.slice('docs/'.length)})`))).toEqual([]);
   });
 });

@@ -65,9 +65,10 @@ export interface Changed<E> {
 /** All entities of one type. `E` is its declaration. */
 export interface EntityApi<E> {
   read(id: string, options: StrongReadOptions): Promise<StrongRead<E>>;
+  /** The entity now. Its `value` is `null` if it does not exist. At the level `strong`, the result is a `StrongRead`. */
   read(id: string, options?: ReadOptions): Promise<Read<E>>;
-  /** At most 500 entities, in the order of the ids. */
   readMany(ids: readonly string[], options: StrongReadOptions): Promise<readonly StrongRead<E>[]>;
+  /** At most 500 entities, in the order of the ids. */
   readMany(ids: readonly string[], options?: ReadOptions): Promise<readonly Read<E>[]>;
   /**
    * The entity as it was at a time, or before an event of its `history`. `value` is `null` if it did not exist then.
@@ -98,6 +99,7 @@ export interface EntityApi<E> {
   create(id: string, operations: Operations<E>, options?: CreateOptions): Promise<Written>;
   /** Makes all changes of the entity, or none. Creates it if it does not exist. */
   change(id: string, operations: Operations<E>, options?: ChangeOptions): Promise<Written>;
+  /** Deletes the entity. Its history stays. `onDelete` of the type decides the effect of concurrent changes. */
   delete(id: string, options?: DeleteOptions): Promise<Written>;
   /**
    * Follows the changes of one entity or of the whole type, from what the session has seen; in a new session, from now. It

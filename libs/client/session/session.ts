@@ -110,6 +110,7 @@ interface SessionMembers<D, Guarded> {
    * A repeated request takes the units once. It calls `work` and `compensate` again, which must end in the same way each time.
    *
    * @param purpose as for `take`
+   * @param units `ReservedUnits` of a bounded counter that the declaration has
    * @throws AtollError `insufficient_rights`, `mutation_reused`, `earlier_attempt_failed`; one that is `retryable` if it is unknown
    *   whether the reservation was confirmed, and nothing is compensated then; also what `work` and `compensate` throw
    */

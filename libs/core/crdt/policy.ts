@@ -14,7 +14,8 @@
  *    and one for the operations it rejects.
  * 6. If concurrent changes can conflict, add the rule to `libs/checkers/history/field-rules.ts`, which checks the conflicts
  *    that a running service reports.
- * 7. Describe when to use it in `docs/guides/modelling.md`, and its operations in `docs/reference/api.md`.
+ * 7. Describe when to use it in `docs/guides/modelling.md`, and its operations in `docs/reference/api.md`. Name it in
+ *    `test/docs/reference-pages.spec.ts`.
  *
  * Once there are events of a policy, its meaning must not change: add a new policy instead.
  */
