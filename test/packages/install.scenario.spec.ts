@@ -1,13 +1,20 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
+import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { readText } from '../conventions/repository.js';
+import { launchChromium } from '../integration/console-browser.js';
 import { repositoryRoot } from '../paths.js';
+import { TutorialReader } from './tutorial-reader.js';
 
 /** Installs run on a busy machine and may fetch packages. */
 const installMillisMax = 600_000;
+
+/** For anything that a page waits for, on a busy machine. */
+const pageMillisMax = 100_000;
 
 const installOptions = ['--no-audit', '--no-fund', '--loglevel=error'];
 
@@ -27,7 +34,7 @@ async function run(command: string, args: readonly string[], cwd: string): Promi
 
 const programOf = (folder: string, name: string): string => join(folder, 'node_modules', '.bin', name);
 
-/** Packs everything that is published, as the first page describes, and returns the tarball of each package. */
+/** Packs everything that is published, as the tutorial describes, and returns the tarball of each package. */
 async function packAll(): Promise<ReadonlyMap<string, string>> {
   await run('npm', ['run', '--silent', 'pack'], repositoryRoot);
   const packages = join(repositoryRoot, 'dist', 'packages');
@@ -85,6 +92,14 @@ cart.change({ field: 'coupon', op: 'set', value: 3 });
 liveText(cart, 'coupon');
 `;
 
+const clientOfOtherFolder = `
+import type { TestAtoll } from '@atoll/testing';
+import type declaration from '../service/atoll.config.js';
+
+export const teaIn = async (atoll: TestAtoll<typeof declaration>): Promise<number | undefined> =>
+  (await atoll.in.us.cart.read('42')).value?.lines.tea;
+`;
+
 const compilerOptions = {
   target: 'es2023',
   module: 'nodenext',
@@ -95,51 +110,14 @@ const compilerOptions = {
   exactOptionalPropertyTypes: true,
 };
 
-/** A test of a service, as its author writes it. The declaration lies in another folder, with another copy of the schema package. */
-const partitionTest = (config: string): string => `
-import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
-import { startAtoll, type TestAtoll } from '@atoll/testing';
-import type declaration from '../service/atoll.config.ts';
-
-let atoll: TestAtoll<typeof declaration>;
-before(async () => {
-  atoll = await startAtoll({ config: ${JSON.stringify(config)} });
-});
-after(() => atoll?.stop());
-
-test('a removal takes what its region had seen, and not what was added meanwhile', async () => {
-  const add = (key: string, by: number) => ({ field: 'lines', op: 'at', key, then: { op: 'increment', by } }) as const;
-  const lines = () => atoll.everywhere(async (region) => (await region.cart.read('42')).value?.lines);
-  await atoll.in.us.cart.change('42', [add('tea', 2), add('cup', 1)]);
-  await atoll.converged();
-  assert.deepEqual(await lines(), Array(3).fill({ cup: 1, tea: 2 }));
-
-  await atoll.cut('us');
-  await atoll.in.us.cart.change('42', { field: 'lines', op: 'remove', key: 'tea' });
-  await atoll.in.eu.cart.change('42', add('tea', 3));
-  await atoll.heal();
-  await atoll.converged();
-  assert.deepEqual(await lines(), Array(3).fill({ cup: 1, tea: 3 }));
-});
-`;
-
 let tarballs: ReadonlyMap<string, string>;
 let service: string;
-let tests: string;
 
 beforeAll(async () => {
   scratch = await mkdtemp(join(tmpdir(), 'atoll-packages-'));
   tarballs = await packAll();
-  const of = (...names: readonly string[]): string[] =>
-    names.map((name) => tarballs.get(`@atoll/${name}`) ?? name);
-  const forService = of('schema', 'client', 'api', 'core');
-  const forTests = [...forService, ...of('testing', 'cli', 'devstack', 'region', 'adapters', 'engine')];
-  const compiler = ['typescript', '@types/node'];
-  [service, tests] = await Promise.all([
-    project('service', forService, ['zod', ...compiler]),
-    project('tests', forTests, compiler),
-  ]);
+  const ours = ['schema', 'client', 'api', 'core'].map((name) => tarballs.get(`@atoll/${name}`) ?? name);
+  service = await project('service', ours, ['zod', 'typescript', '@types/node']);
   await writeFile(join(service, 'atoll.config.ts'), declaration);
   await writeFile(join(service, 'cart.ts'), cart);
 }, installMillisMax);
@@ -154,11 +132,36 @@ async function copyShop(name: string): Promise<string> {
 
 let lastWithRegions: Promise<unknown> = Promise.resolve();
 
-/** Like `run`, for a command that starts regions. Those run one after another, while the other tests install and compile. */
-function runWithRegions(command: string, args: readonly string[], cwd: string): Promise<string> {
-  const running = lastWithRegions.then(() => run(command, args, cwd));
+/** Tests with regions run one after another, while the other tests install and compile. */
+function withRegions<T>(work: () => Promise<T>): Promise<T> {
+  const running = lastWithRegions.then(work);
   lastWithRegions = Promise.allSettled([running]);
   return running;
+}
+
+/** What step 8 of the tutorial tells the reader to do, and to see. */
+async function useBoardThroughCut(reader: TutorialReader, browser: Browser): Promise<void> {
+  const [us, eu] = await Promise.all([browser.newPage(), browser.newPage()]);
+  const cardIn = (page: Page, column: string) => page.locator(`#${column} li`, { hasText: 'Buy tea' });
+  const shows = (page: Page, column: string, votes: number, state: string) =>
+    Promise.all([
+      cardIn(page, column).getByText(`Votes: ${votes}`).waitFor(),
+      page.locator('output', { hasText: state }).waitFor(),
+    ]);
+  for (const page of [us, eu]) page.setDefaultTimeout(pageMillisMax);
+  await Promise.all([us.goto('http://127.0.0.1:3001'), eu.goto('http://127.0.0.1:3002')]);
+  await us.getByLabel('Title').fill('Buy tea');
+  await us.getByRole('button', { name: 'Add' }).click();
+  await shows(eu, 'todo', 0, 'fresh');
+
+  await reader.followUpTo('link heal');
+  // The page replaces its buttons with each change. A click of the mouse is lost if that happens between press and release.
+  for (const page of [us, eu]) await cardIn(page, 'todo').getByText('Votes').dispatchEvent('click');
+  await cardIn(eu, 'todo').getByText('Move').dispatchEvent('click');
+  await Promise.all([shows(us, 'todo', 1, 'syncing'), shows(eu, 'doing', 1, 'syncing')]);
+
+  await reader.followUpTo('dev stop');
+  await Promise.all([us, eu].map((page) => shows(page, 'doing', 2, 'fresh')));
 }
 
 describe.concurrent(
@@ -172,19 +175,42 @@ describe.concurrent(
       await run(programOf(service, 'tsc'), ['-p', '.'], service);
     });
 
-    it('merge a removal with a concurrent add, in a typed test with three regions', async () => {
-      await writeFile(join(tests, 'cart.test.ts'), partitionTest(join(service, 'atoll.config.ts')));
-      const options = { ...compilerOptions, allowImportingTsExtensions: true };
-      await writeFile(join(tests, 'tsconfig.json'), JSON.stringify({ compilerOptions: options }));
-      await run(programOf(tests, 'tsc'), ['-p', '.'], tests);
-      await runWithRegions(process.execPath, ['--test', 'cart.test.ts'], tests);
+    it('take a reader through the tutorial, from an empty folder to a board in two regions', async (context) => {
+      const browser = await launchChromium(context);
+      context.onTestFinished(() => browser.close());
+      const board = join(scratch, 'tutorial');
+      await mkdir(board);
+      await symlink(repositoryRoot, join(scratch, 'atoll'));
+      const reader = new TutorialReader({
+        page: readText('docs/start.md'),
+        folder: board,
+        expect: context.expect,
+      });
+      context.onTestFinished(() => reader.interrupt());
+
+      await reader.followUpTo('atoll dev');
+      await withRegions(async () => {
+        await reader.followUpTo('link heal');
+        await reader.followUpTo('link cut');
+        await useBoardThroughCut(reader, browser);
+        await Promise.all([browser.close(), reader.interrupt('service.js')]);
+        await reader.followToEnd();
+      });
+
+      // A declaration in another folder has another copy of the schema package.
+      const other = join(service, 'atoll.config.ts');
+      await run(programOf(board, 'atoll'), ['build', other, '--out', 'other.js'], board);
+      await writeFile(join(board, 'other-client.ts'), clientOfOtherFolder);
+      const strict = { compilerOptions, files: ['other-client.ts'] };
+      await writeFile(join(board, 'strict.json'), JSON.stringify(strict));
+      await run(programOf(board, 'tsc'), ['-p', 'strict.json'], board);
     });
 
     it('run the example shop with Nest 11 and Jest in CommonJS', async () => {
       const shop = await copyShop('shop');
       await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], shop);
       await run(programOf(shop, 'tsc'), ['--noEmit', '-p', '.'], shop);
-      await runWithRegions(programOf(shop, 'jest'), [], shop);
+      await withRegions(() => run(programOf(shop, 'jest'), [], shop));
     });
 
     it('run the example shop with the current Nest', async () => {
@@ -193,7 +219,7 @@ describe.concurrent(
       const current = ['common', 'core', 'platform-express'].map((name) => `@nestjs/${name}@latest`);
       await run('npm', ['install', ...installOptions, ...tarballs.values(), ...current, 'vitest'], shop);
       const args = ['run', '--globals', '--testTimeout=180000', '--hookTimeout=180000'];
-      await runWithRegions(programOf(shop, 'vitest'), args, shop);
+      await withRegions(() => run(programOf(shop, 'vitest'), args, shop));
     });
 
     it('build the example board', async () => {
@@ -202,12 +228,6 @@ describe.concurrent(
       await cp(join(repositoryRoot, 'examples', 'board'), board, { recursive: true, filter });
       await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], board);
       await run('npm', ['run', 'build'], board);
-    });
-
-    it('have a command line', async () => {
-      expect(
-        await run('npx', ['--no', '--', 'atoll', '--output', 'text', 'region', '--help'], tests),
-      ).toContain('kill all service processes');
     });
   },
 );

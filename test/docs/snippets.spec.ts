@@ -1,0 +1,104 @@
+import { dirname, join } from 'node:path';
+import ts from 'typescript';
+import { expect, it } from 'vitest';
+import { readText, repositoryRoot, trackedFiles } from '../conventions/repository.js';
+import { codeBlocksOf, type CodeBlock } from './code-blocks.js';
+
+/*
+ * Each page is compiled like a small project. A snippet whose first line names a file is that file, and others can import it.
+ */
+
+/** These show signatures, or parts of packages that no service uses. */
+const notCompiled = /^docs\/reference\/(client|declaration)\.md$|^libs\/engine\//;
+
+/** A page without an `atoll.config.ts` uses the one of this page. */
+const pageOfShop = 'docs/guides/modelling.md';
+
+const session = "import('@atoll/client').Session<typeof import('./atoll.config.js').default>";
+
+/** What a snippet can use without declaring it: the client, and parts of the reader's own application. */
+const given: Readonly<Record<string, string>> = {
+  atoll: "import('@atoll/client').AtollClient<typeof import('./atoll.config.js').default>",
+  session,
+  shopper: session,
+  clerk: session,
+  after: 'string | null',
+  user: '{ id: string }',
+  request: "import('node:http').IncomingMessage & { user: { id: string }; body: unknown }",
+  SignedIn: "new () => import('@nestjs/common').CanActivate",
+  show: '(...values: unknown[]) => void',
+  charge: '(order: string) => Promise<string>',
+  payBack: '(payment: string) => Promise<void>',
+  search: '{ put(id: string, value: object): Promise<void>; remove(id: string): Promise<void> }',
+  redis: '{ get(key: string): Promise<string | null>; set(key: string, value: string): Promise<unknown> }',
+};
+
+const options: ts.CompilerOptions = {
+  target: ts.ScriptTarget.ES2024,
+  module: ts.ModuleKind.NodeNext,
+  moduleDetection: ts.ModuleDetectionKind.Force,
+  customConditions: ['atoll-source'],
+  types: ['node'],
+  strict: true,
+  skipLibCheck: true,
+  experimentalDecorators: true,
+  jsx: ts.JsxEmit.ReactJSX,
+  // Preact has the same hooks as React, and the console needs it anyway.
+  jsxImportSource: 'preact',
+  paths: { react: [join(repositoryRoot, 'node_modules/preact/compat/src/index.d.ts')] },
+};
+
+interface Snippet extends CodeBlock {
+  readonly page: string;
+}
+
+const snippetsOf = (page: string, text = readText(page)): readonly Snippet[] =>
+  codeBlocksOf(text)
+    .filter(({ language }) => language === 'ts' || language === 'tsx')
+    .map((block) => ({ ...block, page }));
+
+/** The given names go to the end, so that the numbers of the lines stay. Whole files get only those of the application. */
+function withGivenNames({ code, file }: Snippet): string {
+  const isMissing = (name: string): boolean =>
+    new RegExp(`\\b${name}\\b`).test(code) &&
+    !new RegExp(`\\b(const|let) (\\{[^}]*)?\\b${name}\\b`).test(code);
+  const missing = Object.entries(given).filter(
+    ([name, type]) => isMissing(name) && (file === undefined || !type.includes('atoll.config')),
+  );
+  return code + missing.map(([name, type]) => `declare const ${name}: ${type};\n`).join('');
+}
+
+/** `page:line: message` for each error. The files are only in memory. */
+function errorsIn(snippets: readonly Snippet[]): readonly string[] {
+  const shop = snippetsOf(pageOfShop).find(({ file }) => file === 'atoll.config.ts')!;
+  const pathOf = (page: string, file: string): string => join(repositoryRoot, 'test', page, file);
+  const files = new Map([
+    ...snippets.map(({ page }) => [pathOf(page, 'atoll.config.ts'), shop] as const),
+    ...snippets.map((one) => [pathOf(one.page, one.file ?? `${one.line}.${one.language}`), one] as const),
+  ]);
+  const folders = new Set([...files.keys()].map(dirname));
+  const host = ts.createCompilerHost(options);
+  host.getCurrentDirectory = () => repositoryRoot;
+  host.directoryExists = (path) => folders.has(path) || ts.sys.directoryExists(path);
+  host.fileExists = (path) => files.has(path) || ts.sys.fileExists(path);
+  host.readFile = (path) => (files.has(path) ? withGivenNames(files.get(path)!) : ts.sys.readFile(path));
+  const program = ts.createProgram([...files.keys()], options, host);
+  return [...files].flatMap(([path, { page, line }]) => {
+    const source = program.getSourceFile(path)!;
+    const errors = [...program.getSyntacticDiagnostics(source), ...program.getSemanticDiagnostics(source)];
+    return errors.map(({ start = 0, messageText }) => {
+      const place = line + source.getLineAndCharacterOfPosition(start).line;
+      return `${page}:${place}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`;
+    });
+  });
+}
+
+it('every snippet of TypeScript in the pages compiles, and a wrong one does not', () => {
+  const pages = trackedFiles().filter((path) => path.endsWith('.md') && !notCompiled.test(path));
+  const snippets = pages.flatMap((page) => snippetsOf(page));
+  expect(snippets.length).toBeGreaterThan(40);
+  const wrong = "```ts\nawait shopper.cart.change('42', { field: 'coupon', op: 'set', value: 3 });\n```";
+  expect(errorsIn([...snippets, ...snippetsOf('wrong.md', wrong)])).toEqual([
+    expect.stringMatching(/^wrong\.md:2: .*'number' is not assignable to type 'string/),
+  ]);
+});
