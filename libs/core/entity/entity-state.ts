@@ -66,8 +66,8 @@ export interface EntityState {
    */
   readonly conflicts?: ConflictSummary | undefined;
   /**
-   * Only after decoding: the stored state has a field of another revision, or one that this process does not know. The entity has to be
-   * computed again from its log before it changes.
+   * Only after decoding: the stored state has a field of another revision, or one that this process does not know, or a delete may
+   * have removed such a field. The entity has to be computed again from its log before it changes.
    */
   readonly isOutdated?: true;
 }
@@ -141,8 +141,9 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
   const copies = copiesOfCommands(state.copies).map((group) => group.map(encodeDot));
   const deletes = state.deletes.toSorted(compareDots).map(encodeDot);
   const fields = Object.fromEntries(encoded);
+  const revisions = deletes.length > 0 ? revisionsOf(type) : 0;
   // Keys are in canonical order, which makes `canonicalText` fast.
-  if (!dependencies && !conflicts && !erased && areAllLive)
+  if (!dependencies && !conflicts && !erased && areAllLive && revisions === 0)
     return { copies, deletes, events, fields, seen: encodeVector(seen) };
   return {
     ...(conflicts && { conflicts: encodeConflictSummary(conflicts) }),
@@ -152,6 +153,7 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
     ...(erased && { erased: [encodeVector(erased.by), encodeVector(erased.events)] }),
     events,
     fields,
+    ...(revisions > 0 && { revisions }),
     seen: encodeVector(seen),
     ...(!areAllLive && { liveUpdates: encodeVector(liveUpdates) }),
   };
@@ -160,6 +162,16 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
 /** A field is stored under its name, with the revision of its policy. Names have no dot. */
 function storedName(name: string, revision: number | undefined): string {
   return revision === undefined ? name : `${name}.${revision}`;
+}
+
+/**
+ * The sum of the revisions of all fields, which is stored in a state with deletes. A delete can remove a field from the state. The
+ * policy of that field still decides which conflicts the entity has, and whether it exists.
+ */
+export function revisionsOf({ fields }: EntityType): number {
+  let sum = 0;
+  for (const { revision = 0 } of fields.values()) sum += revision;
+  return sum;
 }
 
 const noCopies: readonly (readonly Dot[])[] = [];
@@ -190,7 +202,8 @@ export function decodeEntity(type: EntityType, json: Json): EntityState {
     for (const dot of dots) copies.set(dotKey(dot), dots);
   }
   const fields = new Map<string, unknown>();
-  let isOutdated = false;
+  const deletes = storedArray(stored.deletes).map(decodeDot);
+  let isOutdated = deletes.length > 0 && (stored.revisions ?? 0) !== revisionsOf(type);
   for (const [key, field] of Object.entries(storedObject(stored.fields))) {
     const [name = ''] = key.split('.');
     const known = type.fields.get(name);
@@ -202,7 +215,7 @@ export function decodeEntity(type: EntityType, json: Json): EntityState {
     seen,
     events: storedNumber(stored.events),
     liveUpdates: stored.liveUpdates === undefined ? seen : decodeStoredVector(stored.liveUpdates),
-    deletes: storedArray(stored.deletes).map(decodeDot),
+    deletes,
     fields,
     copies,
     ...(stored.dependencies !== undefined && { dependencies: decodeDependencies(stored.dependencies) }),

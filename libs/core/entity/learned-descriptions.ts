@@ -92,11 +92,11 @@ function withDifferingFields(before: TypeDescription, description: TypeDescripti
   return { ...description, fields: Object.fromEntries(fields) };
 }
 
-/** Whether a description gives a field of the one before another policy. */
+/** Whether a description brings a revision to a type that was described before. Stored states may then be outdated. */
 export function replacesPolicy(before: TypeDescription | undefined, { fields }: TypeDescription): boolean {
   const fieldsBefore = fieldsOf(before);
   return Object.entries(fields).some(
-    ([name, { revision }]) => fieldsBefore.has(name) && fieldsBefore.get(name)?.revision !== revision,
+    ([name, { revision }]) => before !== undefined && fieldsBefore.get(name)?.revision !== revision,
   );
 }
 

@@ -1,10 +1,10 @@
 import { dotKey, type Dot } from '../clocks/dot.js';
-import { decodeVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
+import { decodeVector, encodeVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
 import { storedNumber, storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
 import type { Json, JsonObject } from '../encoding/json.js';
-import { emptyCheckpoint, encodeCheckpoint, type Checkpoint } from '../entity/checkpoint.js';
-import { decodeEntity } from '../entity/entity-state.js';
+import { emptyCheckpoint, type Checkpoint } from '../entity/checkpoint.js';
+import { decodeEntity, encodeEntity, revisionsOf } from '../entity/entity-state.js';
 import { fieldOf, type EntityType } from '../entity/entity-type.js';
 import type { Event } from '../events/event.js';
 
@@ -17,8 +17,10 @@ export interface Base extends Checkpoint {
 /** Of an entity that has all its events. */
 export const emptyBase: Base = { ...emptyCheckpoint, untilMillis: 0 };
 
+/** A base has only changes under final policies. So it holds for all revisions, and names none. */
 export function encodeBase(type: EntityType, base: Base): JsonObject {
-  return { ...encodeCheckpoint(type, base), untilMillis: base.untilMillis };
+  const state = Object.entries(encodeEntity(type, base.state)).filter(([key]) => key !== 'revisions');
+  return { known: encodeVector(base.known), state: Object.fromEntries(state), untilMillis: base.untilMillis };
 }
 
 /** Decodes a base that a region encoded. Its state is outdated if it has a field that this release cannot read. */
@@ -26,7 +28,7 @@ export function decodeBase(type: EntityType, json: Json): Base {
   const stored = storedObject(json);
   const known = decodeVector(stored.known);
   assert(known !== undefined, 'a stored version vector is an object of seqs');
-  const state = decodeEntity(type, stored.state as Json);
+  const state = decodeEntity(type, { ...storedObject(stored.state), revisions: revisionsOf(type) });
   return { state, known, untilMillis: storedNumber(stored.untilMillis) };
 }
 

@@ -118,6 +118,8 @@ export class WorkingEntity {
       );
       this.cachedEvents = [];
       this.tailAbove = emptyVector;
+      // All its events are in the base, or erased.
+      if (!this.needsRebuild) this.endRebuild();
     }
     this.conflicts = new EntityConflicts({
       summary: stored.conflicts,

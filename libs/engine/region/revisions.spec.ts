@@ -142,6 +142,22 @@ describe('after a revision of a field, without a further write', () => {
     for (const region of regions) expect(await conflictsIn(region), region).toEqual([]);
   });
 
+  it('an entity is computed again although a delete has removed the field from its state', async () => {
+    await write('us', { field: 'title', op: 'set', value: 'first' });
+    await world.converged();
+    world.links.isolate('eu', regions);
+    await deploy('us', addWinsSet());
+    await deploy('eu', boundedCounter({ min: 0 }));
+    await write('eu', increment);
+    await world.run(world.region('us').submit({ entity: note, kind: 'delete', operations: [] }, wait));
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    expect(await conflictsIn('eu')).toHaveLength(1);
+    await deploy('eu', addWinsSet());
+    await expectTags(undefined);
+    for (const region of regions) expect(await conflictsIn(region), region).toEqual([]);
+  });
+
   it('a write that had not read a value of a multi-value register has no conflict under another policy', async () => {
     world.links.isolate('eu', regions);
     await deploy('eu', multiValue());

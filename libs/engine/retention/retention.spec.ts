@@ -217,6 +217,22 @@ describe('the policy of a field', () => {
       expect(world.databases.get(region)!.conflicts.size).toBe(1);
     }
   });
+
+  it('gets a revision that leaves the base of a deleted entity readable', async () => {
+    const { world, deploy } = await startReleases();
+    await write(world, 'us', increment);
+    await write(world, 'us', increment, { kind: 'delete', operations: [] });
+    await world.clock.advance(historyMillis);
+    await deploy('us', adds);
+    await deploy('eu', removes);
+    await deploy('us', removes);
+    await write(world, 'us', tag);
+    await world.clock.advance(historyMillis);
+    for (const region of regions) {
+      expect(await valueIn(world, region)).toMatchObject({ count: 0, tags: ['tea'] });
+      expect(storedIn(world, region)).toBe(0);
+    }
+  });
 });
 
 describe('a region that has deleted its own events', () => {
@@ -230,6 +246,7 @@ describe('a region that has deleted its own events', () => {
     world.databases.get('us')!.shard(0).publishedOffsets.clear();
     await world.restart('us');
     await world.clock.advance(4_000);
+    expect(world.region('us').refusal).toBeUndefined();
     await write(world, 'us', increment);
     await world.clock.advance(1_500);
     expect(world.region('us').refusal).toBeUndefined();
