@@ -3,6 +3,8 @@
  * time, and expects a test to fail.
  *
  * `find` must occur exactly once in `file`. `test` is a part of the name of a test in `spec`, which needs no server.
+ * With `seed`, the simulation was seen to fail too: apply the bug, and run `npm run sim -- --seed N`. A change of the engine can make
+ * another seed necessary.
  */
 export const mutants = [
   // Against the invariants.
@@ -716,6 +718,16 @@ export const mutants = [
     test: 'have the fields and statuses of both',
   },
   {
+    rule: '§12',
+    name: 'a revision skips an entity whose field a delete has removed',
+    file: 'libs/core/entity/entity-state.ts',
+    find: 'sum += revision;',
+    replace: 'sum += 0 * revision;',
+    spec: 'libs/engine/region/revisions.spec.ts',
+    test: 'although a delete has removed the field from its state',
+    seed: 189,
+  },
+  {
     rule: '§14',
     name: 'the token of a page covers only its entities',
     file: 'libs/engine/queries/entity-queries.ts',
@@ -732,6 +744,7 @@ export const mutants = [
     replace: 'start.events + above.length >= 0',
     spec: 'libs/engine/region/deleted-events.spec.ts',
     test: 'is rebuilt from it',
+    seed: 73,
   },
   {
     rule: '§16',
@@ -741,6 +754,7 @@ export const mutants = [
     replace: 'emptyVector) && !newest) return newest;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'deletes nothing that a region lacks',
+    seed: 86,
   },
   {
     rule: '§16',
@@ -750,6 +764,7 @@ export const mutants = [
     replace: '[0, 0]',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'deletes old events of types with a history',
+    seed: 457,
   },
   {
     rule: '§16',
@@ -759,6 +774,7 @@ export const mutants = [
     replace: 'next: this.stable(shard) }',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'leaves the past of the last days readable',
+    seed: 457,
   },
   {
     rule: '§16',
@@ -768,6 +784,7 @@ export const mutants = [
     replace: 'if ((start.events > 0 || this.isComplete(start, above)) &&',
     spec: 'libs/engine/region/deleted-events.spec.ts',
     test: 'is not rebuilt from an older checkpoint',
+    seed: 73,
   },
   {
     rule: '§16',
@@ -777,6 +794,7 @@ export const mutants = [
     replace: 'if (lacking.size >= 0) return',
     spec: 'libs/engine/lifecycle/copy/database-copy.spec.ts',
     test: 'copies only after the command',
+    seed: 78,
   },
   {
     rule: '§16',
@@ -786,6 +804,7 @@ export const mutants = [
     replace: 'kept: keptEvents(type, emptyBase),',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'keeps the event of a value',
+    seed: 86,
   },
   {
     rule: '§16',
@@ -795,6 +814,7 @@ export const mutants = [
     replace: 'if (open.length >= 0) return undefined;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'holds its events during a dispute',
+    seed: 125,
   },
   {
     rule: '§16',
@@ -804,6 +824,7 @@ export const mutants = [
     replace: 'this.outdatedStart = emptyCheckpoint;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'holds its events during a dispute',
+    seed: 466,
   },
   {
     rule: '§16',
@@ -813,6 +834,7 @@ export const mutants = [
     replace: 'base ? emptyVector : unaffected',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'holds its events during a dispute',
+    seed: 466,
   },
   {
     rule: '§16',
@@ -822,15 +844,17 @@ export const mutants = [
     replace: 'if (events.length === 0) await sleep(this.context.clock, 50);',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'does not take them for lost commits',
+    seed: 86,
   },
   {
     rule: '§16',
     name: 'a deleted event counts as a lost commit',
     file: 'libs/engine/lifecycle/lost-commits.ts',
-    find: 'if (own !== undefined) return theirs === own;',
-    replace: 'if (theirs !== own) return false;',
+    find: 'return includes(lastDeletedVector(await this.context.log.lastDeleted(shard)), dot);',
+    replace: 'return false;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'does not take them for lost commits',
+    seed: 420,
   },
   {
     rule: '§16',

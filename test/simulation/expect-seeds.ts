@@ -74,6 +74,10 @@ const rareSituations = [
   'base and row changed',
   'database copied',
   'position expired',
+  'retry in a quiet entity with a base',
+  'old value overwritten unread',
+  'restart after the last own event was deleted',
+  'Kafka down for long',
   'escrow_revocations_total',
   'events_quarantined_total',
 ];

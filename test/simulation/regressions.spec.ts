@@ -10,6 +10,7 @@ it.each([
     'a batch needs the conflicts of postponed events, although their preparation found that they have none',
   ],
   [149, 'a process runs on while its database is restored, and answers a query before its next renewal'],
+  [189, 'a field gets a revision after a delete has removed it from the state of an entity'],
   [202, 'a person replaces a value that a list has shown, and the object not yet'],
   [277, 'after a fork, the context of an event names a retry of its own command'],
   [319, 'an atomic group waits for an event of an ended stream, which waits for another shard'],

@@ -27,20 +27,23 @@ export function deletedFrom(database: MemoryDatabase & { deleted?: Deleted }): D
 }
 
 /** Runs a deletion, which takes effect before it returns, and remembers what it removes. */
-export function recordDeletion<T>(database: MemoryDatabase, shard: number, deletion: () => T): T {
+export function recordDeletion<T>(
+  database: MemoryDatabase,
+  shard: number,
+  deletion: () => T,
+): { readonly result: T; readonly events: readonly EventRecord[] } {
   const table = database.shard(shard);
   const records = [...table.events.values()].flat();
   const discarded = new Map(table.discarded);
   const conflicts = [...database.conflicts.values()];
   const result = deletion();
   const deleted = deletedFrom(database);
-  for (const record of records) {
-    if (findSeq(table.events.get(record.actor) ?? [], record.seq).found) continue;
+  const events = records.filter(({ actor, seq }) => !findSeq(table.events.get(actor) ?? [], seq).found);
+  for (const record of events)
     deleted.events.set(formatDot(record, shard), { shard, record, discarded: discarded.get(dotKey(record)) });
-  }
   for (const conflict of conflicts)
     if (!database.conflicts.has(conflict.id)) deleted.conflicts.set(conflict.id, conflict);
-  return result;
+  return { result, events };
 }
 
 /** The database as it would be without deletions. */

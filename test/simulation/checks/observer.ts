@@ -18,6 +18,7 @@ import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-check
 import { deletedFrom, withDeleted } from './deleted-events.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
+import { checkLoss, RetentionChecks, type Deletion } from './retention-checks.js';
 import { StrongChecks } from './strong-checks.js';
 
 /** Waiting events of a few entities change their causes far less often between two steps forward. */
@@ -45,6 +46,7 @@ export class Observer {
   private readonly commits = new CommitChecks();
   private readonly strong: StrongChecks;
   private readonly guarantees: GuaranteeChecks;
+  private readonly retention: RetentionChecks;
   /**
    * Events that were ever quarantined or undecided in a region. They do not delay events that depend on them (PROTOCOL §7); a
    * causal reader of the effect waits for them instead, which `checkSession` checks.
@@ -64,6 +66,7 @@ export class Observer {
     const isLost = this.isLost.bind(this);
     this.strong = new StrongChecks(world.regions, { storedIn, isLost });
     this.guarantees = new GuaranteeChecks(world, { storedIn, isLost });
+    this.retention = new RetentionChecks(world);
   }
 
   /** Fails the run, unless a fork has ended the promises. */
@@ -77,6 +80,7 @@ export class Observer {
       const dots = events.map(({ event }) => dotKey(event.dot)).join(' ');
       world.note(`commit in ${memory.identity.region}: ${shard} ${dots}`);
     }
+    if (world.shape.deletesEvents) for (const part of parts) this.retention.committed(memory, part);
     if (this.isForked || this.isDamaged) return;
     this.check(() => {
       for (const part of parts) {
@@ -91,6 +95,14 @@ export class Observer {
       }
       this.checkCauses(memory, parts);
     });
+  }
+
+  eventsDeleted(memory: MemoryDatabase, deletion: Deletion): void {
+    this.check(() => this.retention.checkDeletion(memory, deletion));
+  }
+
+  lossRecorded(memory: MemoryDatabase, reason: string): void {
+    this.check(() => checkLoss(memory, reason));
   }
 
   ackSent(region: string, ack: Ack): void {

@@ -80,6 +80,27 @@ export class Client {
     }
   }
 
+  /** Sends one command to several regions at the same moment, without a session. */
+  async sendAtOnce(change: Command, regions: readonly string[]): Promise<void> {
+    const sent = this.record(change, this.world.mutationId(regions[0]!));
+    await Promise.all(
+      regions.map((region) => this.attempt(region, sent, { acks: undefined, past: new Set() })),
+    );
+  }
+
+  private record(change: Command, mutationId: string, expectedOwner?: string | null): SentCommand {
+    const sent: SentCommand = {
+      command: { ...change, mutationId },
+      mutationId,
+      expectedOwner,
+      invokedMillis: this.world.now,
+      acknowledgements: [],
+      isInDoubt: false,
+    };
+    this.history.commands.push(sent);
+    return sent;
+  }
+
   /** Like a browser with an outbox: its region is gone, so it sends its last commands to another one, in their order. */
   private async failOver(): Promise<void> {
     this.region = this.random.pick(this.world.others(this.region));
@@ -128,24 +149,16 @@ export class Client {
     const { world, random, swarm } = this;
     const session = this.isCausal || (swarm.has('sessions') && random.chance(0.6)) ? this.session : undefined;
     const mutationId = world.mutationId(this.region);
-    const sent: SentCommand = {
-      command: {
-        ...change,
-        mutationId,
-        ...(session !== undefined && { session }),
-        ...(this.isCausal && { consistency: 'causal' }),
-      },
-      mutationId,
-      expectedOwner,
-      invokedMillis: world.now,
-      acknowledgements: [],
-      isInDoubt: false,
+    const command: Command = {
+      ...change,
+      ...(session !== undefined && { session }),
+      ...(this.isCausal && { consistency: 'causal' }),
     };
+    const sent = this.record(command, mutationId, expectedOwner);
     const acks =
       swarm.has('levels') && random.chance(0.35) ? random.pick(['1', 'majority', 'all'] as const) : undefined;
     const past = session === undefined ? new Set<string>() : world.observer.oracle.pastOf(this.id);
     if (this.isCausal) world.observer.oracle.commandSent(mutationId, past);
-    this.history.commands.push(sent);
     let region = this.region;
     this.recent = [...this.recent.slice(1 - outboxMax), { sent, past }];
     for (let tries = 1; tries <= triesMax; tries += 1) {

@@ -313,3 +313,12 @@ export function drawOperations(
     return { ...draw(random, `${unique}/${index}`), field } as FieldOperation;
   });
 }
+
+/** Draws an operation on the field that a later release adds. */
+export function drawAddedOperation(
+  { type, release }: { readonly type: string; readonly release: Release },
+  random: SeededRandom,
+  unique: string,
+): FieldOperation {
+  return { ...fieldsOf(type, release)[addedField]!.draw!(random, unique), field: addedField };
+}

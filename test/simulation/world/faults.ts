@@ -108,3 +108,24 @@ export async function causeFaults(world: SimWorld, random: SeededRandom, spanMil
     Array.from({ length: random.between(2, 12) }, (_, at) => cause(random.branch(`fault ${at}`))),
   );
 }
+
+/**
+ * A Kafka cluster is down for longer than the history. Its region fetches the events meanwhile, so they are deleted. A process that
+ * starts in this time does not have them in memory either.
+ */
+export async function causeLongOutage(
+  world: SimWorld,
+  random: SeededRandom,
+  spanMillis: number,
+): Promise<void> {
+  await world.pause(random.between(0, spanMillis / 3));
+  const region = random.pick(world.regions);
+  world.note(`fault in ${region}: Kafka down for long`);
+  world.tally('Kafka down for long');
+  const end = world.stopKafka(region);
+  await world.pause(random.between(300, 1_500));
+  await world.restart(random.pick(world.others(region)));
+  await world.pause(random.between(3_000, 6_000));
+  end();
+  world.note(`over in ${region}: Kafka down for long`);
+}

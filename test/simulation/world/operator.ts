@@ -1,11 +1,17 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import {
+  describeType,
+  findDifferences,
+  hasFinalField,
+  type TypeDescription,
+} from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Fork, JoinStatement, ServiceStatus, TypeMove } from '@atoll/engine/ports/service.js';
 import type { OperatorStep } from '@atoll/engine/ports/unfinished-operation.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
-import type { Release } from './entity-types.js';
+import { typesOfRelease, type Release } from './entity-types.js';
 import type { SimProcess } from './sim-process.js';
 import type { SimWorld } from './sim-world.js';
 import type { Feature, Swarm } from './swarm.js';
@@ -76,7 +82,8 @@ export class Operator {
     const { world, swarm } = this;
     const work: Partial<Record<Feature, (random: SeededRandom, region: string) => Promise<unknown>>> = {
       deploys: (random, region) => world.deploy(region, random.chance(0.8) ? 'second' : 'first'),
-      disputes: (random, region) => this.deployRivals(random, region),
+      disputes: (random, region) =>
+        swarm.has('lateDisputes') ? this.deployRivalFirst(random) : this.deployRivals(random, region),
       escrow: (random, region) => {
         const to = random.pick(world.others(region));
         return this.run(region, `escrow drain --to ${to}`, ({ process }) => process.drainEscrow(to, true));
@@ -116,6 +123,27 @@ export class Operator {
     await Promise.all([world.deploy(rivalRegion, 'rival'), world.deploy(other, 'second')]);
     await world.pause(random.between(1_000, 4_000));
     reconnect();
+  }
+
+  /** All regions apply the rival policy for some time. The dispute then holds changes that are stable, or the policy is final already. */
+  private async deployRivalFirst(random: SeededRandom): Promise<void> {
+    const { world, rivalRegion } = this;
+    await world.deploy(rivalRegion, 'rival');
+    await world.pause(random.between(300, 2_000));
+    await world.deploy(random.pick(world.others(rivalRegion)), 'second');
+  }
+
+  /** The release that all regions get in the end. A final policy cannot be replaced (PROTOCOL §16). */
+  lastRelease(): Release {
+    const hasFinalRival = (stored: TypeDescription): boolean => {
+      const second = typesOfRelease.second.get(stored.name);
+      const differences = second ? findDifferences(stored, describeType(second)) : [];
+      return differences.some(({ field }) => hasFinalField(stored, field));
+    };
+    const isFinal =
+      this.swarm.has('lateDisputes') &&
+      this.world.databases.some(({ types }) => [...types.values()].some(hasFinalRival));
+    return isFinal ? 'rival' : 'second';
   }
 
   moveType(region: string, { type, to, isAbort }: Omit<TypeMove, 'dryRun'>) {

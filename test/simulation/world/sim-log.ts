@@ -1,3 +1,4 @@
+import type { EntityRef } from '@atoll/core/events/event.js';
 import {
   CommitUnknown,
   LogUnavailable,
@@ -12,6 +13,7 @@ import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.j
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { recordDeletion } from '../checks/deleted-events.js';
+import type { Deletion } from '../checks/retention-checks.js';
 import type { ProcessLife } from './process-life.js';
 
 /** Probability of each fault per commit. */
@@ -49,6 +51,10 @@ export interface SimDatabase {
   readonly committed: (memory: MemoryDatabase, parts: readonly ShardCommit[]) => void;
   /** Called when a process decides that the database lacks nothing. */
   readonly confirmed: () => void;
+  /** Called after every deletion, to check it. */
+  readonly deleted: (memory: MemoryDatabase, deletion: Deletion) => void;
+  /** Called when a process decides that the database lacks commits. */
+  readonly stopped: (memory: MemoryDatabase, reason: string) => void;
   /** Called when the database has become a copy of another one. */
   readonly copied: () => void;
 }
@@ -110,7 +116,11 @@ export class SimLog implements EventLog {
         await this.connected.database.confirm(...args);
         this.database.confirmed();
       }),
-    recordLoss: (reason) => this.call(() => this.connected.database.recordLoss(reason)),
+    recordLoss: (reason) =>
+      this.call(() => {
+        this.database.stopped(this.connected.memory, reason);
+        return this.connected.database.recordLoss(reason);
+      }),
     replaceActor: (replaces) => this.call(() => this.connected.database.replaceActor(replaces)),
   };
 
@@ -181,8 +191,8 @@ export class SimLog implements EventLog {
   readonly mutationHorizonMillis: EventLog['mutationHorizonMillis'] = () =>
     this.call(() => this.inner.mutationHorizonMillis());
   readonly bases: EventLog['bases'] = (...args) => this.afterDeletions(() => this.inner.bases(...args));
-  readonly deleteEvents: EventLog['deleteEvents'] = (...args) =>
-    this.deleting(args[0].shard, () => this.inner.deleteEvents(...args));
+  readonly deleteEvents: EventLog['deleteEvents'] = (owner, changes) =>
+    this.deleting(owner.shard, () => this.inner.deleteEvents(owner, changes), changes);
   readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) =>
     this.deleting(args[0].shard, () => this.inner.deleteDiscarded(...args));
   readonly lastDeleted: EventLog['lastDeleted'] = (...args) =>
@@ -202,8 +212,17 @@ export class SimLog implements EventLog {
   readonly checkWritable: EventLog['checkWritable'] = () => this.call(() => this.inner.checkWritable());
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
 
-  private deleting(shard: number, deletion: () => Promise<number>): Promise<number> {
-    return this.ofRetention(() => recordDeletion(this.connected.memory, shard, deletion));
+  private deleting(
+    shard: number,
+    deletion: () => Promise<number>,
+    bases: readonly { readonly entity: EntityRef }[] = [],
+  ): Promise<number> {
+    return this.ofRetention(() => {
+      const { memory } = this.connected;
+      const { result, events } = recordDeletion(memory, shard, deletion);
+      this.database.deleted(memory, { shard, events, entities: bases.map(({ entity }) => entity) });
+      return result;
+    });
   }
 
   private ofRetention<T>(work: () => Promise<T>): Promise<T> {

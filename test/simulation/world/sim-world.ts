@@ -279,7 +279,8 @@ export class SimWorld {
       ...typesOfRelease[site.release],
       ...(this.shape.hasFaultyTypes ? this.faultyTypes : []),
     ]);
-    const types = this.shape.deletesEvents ? withHistoryDays(declared, this.shape) : declared;
+    const hasHistory = this.shape.deletesEvents === true && region !== this.shape.archive;
+    const types = hasHistory ? withHistoryDays(declared, this.shape) : declared;
     database.memory.declareTypes(types);
     this.processCount += 1;
     const id = `${slot}.${this.processCount}`;
@@ -365,6 +366,8 @@ export class SimWorld {
         newActor: () => `${region}~${(site.actors += 1)}`,
         committed: (memory, parts) => this.observer.committed(memory, parts),
         confirmed: () => this.observer.databaseConfirmed(region),
+        deleted: (memory, deletion) => this.observer.eventsDeleted(memory, deletion),
+        stopped: (memory, reason) => this.observer.lossRecorded(memory, reason),
         copied: () => this.observer.databaseCopied(region),
       },
     };

@@ -1,4 +1,4 @@
-import { dotKey } from '@atoll/core/clocks/dot.js';
+import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -14,19 +14,21 @@ import {
   whyNotQuiet,
   whyOutdated,
 } from '../checks/commit-checks.js';
-import { withDeleted } from '../checks/deleted-events.js';
+import { deletedFrom, withDeleted } from '../checks/deleted-events.js';
 import { checkErased, whyNotErased } from '../checks/erasure-checks.js';
 import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
+import { whyNotPublished } from '../checks/retention-checks.js';
 import { Pages } from '../pages/pages.js';
 import { DamagedRegions } from '../verification/damaged-regions.js';
 import { verifyMeanwhile, verifyUndamaged } from '../verification/verify-regions.js';
 import { Client, request } from './clients.js';
 import { causeDisasters } from './disasters.js';
 import { accounts, visitsField } from './entity-types.js';
-import { causeFaults } from './faults.js';
+import { causeFaults, causeLongOutage } from './faults.js';
 import { FeedFollower } from './feed-follower.js';
 import { LyingRegion, twinOf, writeAsTwin } from './lying-region.js';
 import { Operator } from './operator.js';
+import { QuietEntities } from './quiet-entities.js';
 import { SimWorld } from './sim-world.js';
 import { drawSwarm, type Swarm } from './swarm.js';
 
@@ -49,6 +51,8 @@ const troubleMillisMax = 120_000;
 const recoveryMillisMax = 90_000;
 /** Interval at which a lying region writes an invented event. */
 const forgedRecordMillis = 100;
+/** Regions without faults delete an event within this time, unless it stays. */
+const historyMillisMax = 1_500;
 const pollMillis = 200;
 
 const randomOf = (seed: number): SeededRandom => new SeededRandom(seed).branch('run');
@@ -88,6 +92,12 @@ export async function simulate(seed: number): Promise<SimulationResult> {
       eventually(world, () => verifyUndamaged(world, verifier)),
       Infinity,
     );
+    if (swarm.has('retention'))
+      await complete(
+        world,
+        eventually(world, () => whyNotPublished(world)),
+        Infinity,
+      );
     if (swarm.has('repair')) {
       const damaged = new DamagedRegions(world, swarm, random.branch('damage'), (whyNot) =>
         eventually(world, whyNot),
@@ -146,12 +156,18 @@ async function complete(world: SimWorld, work: Promise<void>, millisMax: number)
 async function causeTrouble({ world, swarm, operator, history, pages, random }: Run): Promise<void> {
   const untilMillis = world.now + swarm.spanMillis;
   const client = (id: number): Client => new Client(world, swarm, history, random.branch(`client ${id}`), id);
+  const count = pages ? clientsBesidePages : clients;
+  const quiet = swarm.has('quietEntities')
+    ? new QuietEntities(world, client(count - 1), random.branch('quiet'), untilMillis)
+    : undefined;
   await Promise.all([
-    ...Array.from({ length: pages ? clientsBesidePages : clients }, (_, id) => client(id).run(untilMillis)),
+    ...Array.from({ length: quiet ? count - 1 : count }, (_, id) => client(id).run(untilMillis)),
+    quiet?.run(),
     pages?.run(untilMillis),
     operator.doPlannedWork(),
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
     causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
+    swarm.has('outages') && causeLongOutage(world, random.branch('outage'), swarm.spanMillis),
     swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
     swarm.has('twin') && runTwin(world, random.branch('twin'), untilMillis),
     swarm.has('repair') && verifyMeanwhile(world, random.branch('verifications'), untilMillis),
@@ -189,16 +205,43 @@ async function recover(run: Run): Promise<void> {
   const { world, swarm, operator } = run;
   const isDeployed = swarm.has('deploys') || swarm.has('disputes');
   const whyNotWell = async (): Promise<string | undefined> => {
-    if (isDeployed) await operator.finishDeploys('second');
-    const behind = world.regions.find((region) => isDeployed && world.releaseOf(region) !== 'second');
+    const release = operator.lastRelease();
+    if (isDeployed) await operator.finishDeploys(release);
+    const behind = world.regions.find((region) => isDeployed && world.releaseOf(region) !== release);
     if (behind !== undefined) return `${behind} cannot take the last release`;
     return (await operator.findProblem()) ?? whyNotQuiet(world.databases);
   };
   await eventually(world, whyNotWell);
+  if (operator.lastRelease() === 'rival') world.tally('rival policy final');
+  if (swarm.archive !== undefined) {
+    await restartAfterDeletion(run, swarm.archive);
+    await eventually(world, whyNotWell);
+  }
   if (swarm.has('moves')) await finishMoves(run);
   for (const region of world.regions) await probe(world, region);
   if (!world.observer.isForked) await run.pages?.checkLiveness((whyNot) => eventually(world, whyNot));
   await eventually(world, whyNotWell);
+}
+
+/** Restarts a region when it has deleted its own last event of a shard, which the archive still has. */
+async function restartAfterDeletion({ world, random }: Run, archive: string): Promise<void> {
+  const hasDeletedLast = (region: string): boolean => {
+    const { memory } = world.database(region);
+    const { actor } = memory.identity;
+    return memory.shards.some(({ lastSeq: seq }, shard) =>
+      deletedFrom(memory).events.has(formatDot({ actor, seq }, shard)),
+    );
+  };
+  for (
+    const untilMillis = world.now + historyMillisMax;
+    world.now < untilMillis;
+    await world.pause(pollMillis)
+  ) {
+    const regions = world.others(archive).filter(hasDeletedLast);
+    if (regions.length === 0) continue;
+    world.tally('restart after the last own event was deleted');
+    return world.restart(random.branch('restart').pick(regions));
+  }
 }
 
 /** Moves one type to where it is not, which also ends a move that is half done. */

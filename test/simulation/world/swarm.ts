@@ -37,12 +37,27 @@ const featureShares = {
   erasures: 0.6,
   // Entities without a change are deleted after a few marks.
   expiry: 0.25,
+  // Some entities rest for longer than their history.
+  quietEntities: 0.6,
+  // One region declares no `historyDays`, and keeps the events that the others delete.
+  archives: 0.4,
+  // A Kafka cluster is down for longer than the history.
+  outages: 0.35,
+  // With `disputes`: the rival policy is in use before the other one is deployed.
+  lateDisputes: 0.6,
   // Verifications run all the time. At the end, rows, events and bases are damaged, and then repaired.
   repair: 0.1,
 } as const;
 
 /** Only runs with `retention` have marks. */
-const needMarks: readonly Feature[] = ['erasures', 'expiry'];
+const needMarks: readonly Feature[] = [
+  'erasures',
+  'expiry',
+  'quietEntities',
+  'archives',
+  'outages',
+  'lateDisputes',
+];
 
 /** Few of these share a run: with two regions down, most steps of an operator are refused. */
 const disasterWeights = { restores: 3, forks: 2, destruction: 4, removals: 2 } as const;
@@ -65,6 +80,8 @@ export interface Shape {
   readonly expires?: boolean;
   /** With `deletesEvents`: every second type has no `historyDays`, so only erasures delete its events. */
   readonly keepsSomeEvents?: boolean;
+  /** With `deletesEvents`: the region that declares no `historyDays`. */
+  readonly archive?: string;
   /** All releases also declare `faultyTypes`. */
   readonly hasFaultyTypes?: boolean;
 }
@@ -98,7 +115,10 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const isRestored = disasters.includes('restores') || disasters.includes('forks');
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
-    .filter((feature) => feature !== 'twin' || !isRestored);
+    .filter((feature) => feature !== 'twin' || !isRestored)
+    .filter((feature) => feature !== 'lateDisputes' || others.includes('disputes'))
+    // All regions must declare `expires`.
+    .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
   const kept = drawn.filter((feature) => drawn.includes('retention') || !needMarks.includes(feature));
   const has = (feature: Feature): boolean => kept.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
@@ -127,6 +147,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     deletesEvents: has('retention'),
     expires: has('expiry'),
     keepsSomeEvents: has('erasures'),
+    ...(has('archives') && { archive: random.branch('archive').pick(regions) }),
     hasFaultyTypes: has('repair'),
     features: kept,
     has,

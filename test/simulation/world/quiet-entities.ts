@@ -1,0 +1,93 @@
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { Command, FieldOperation } from '@atoll/engine/ports/service.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { Client } from './clients.js';
+import { drawAddedOperation, visitsField } from './entity-types.js';
+import type { SimWorld } from './sim-world.js';
+
+/** Each with a field in which concurrent writes have a conflict. */
+const quiet = [
+  { entity: { type: 'cart', id: 'quiet' }, register: 'coupon' },
+  { entity: { type: 'slot', id: 'quiet' }, register: 'owner' },
+  { entity: { type: 'profile', id: 'quiet' }, register: 'name' },
+] as const;
+
+const pollMillis = 100;
+
+/**
+ * Writes entities that rest for longer than their history. So their values, open conflicts and checkpoints are still in use when their
+ * events are deleted. The entities of the other clients are overwritten long before that.
+ */
+export class QuietEntities {
+  private writes = 0;
+
+  constructor(
+    private readonly world: SimWorld,
+    private readonly client: Client,
+    private readonly random: SeededRandom,
+    private readonly untilMillis: number,
+  ) {}
+
+  async run(): Promise<void> {
+    await Promise.all([
+      ...quiet.map(({ entity, register }) => this.writeAndRest(entity, register)),
+      ...this.world.regions.map((region) => this.fillAddedField(region)),
+    ]);
+  }
+
+  private async writeAndRest(entity: EntityRef, register: string): Promise<void> {
+    const { world } = this;
+    const random = this.random.branch(entity.type);
+    // The first writes make the history long enough for checkpoints.
+    for (let steps = 4; world.now < this.untilMillis; steps = random.between(1, 2)) {
+      for (let step = 0; step < steps; step += 1) await this.writeInTwoRegions(entity, register, random);
+      await world.pause(Math.min(random.between(1_000, 3_000), Math.max(0, this.untilMillis - world.now)));
+    }
+  }
+
+  /** Two commands that have a conflict, or one that is executed twice and needs a rebuild. */
+  private async writeInTwoRegions(entity: EntityRef, register: string, random: SeededRandom): Promise<void> {
+    const { world, client } = this;
+    const first = random.pick(world.regions);
+    const regions = [first, random.pick(world.others(first))];
+    const hasRested = world.database(first).memory.bases.has(entityKey(entity));
+    if (random.chance(0.5)) {
+      if (hasRested) world.tally('retry in a quiet entity with a base');
+      return client.sendAtOnce(update(entity, { field: visitsField, op: 'increment', by: 1 }), regions);
+    }
+    const isUnread = entity.type === 'slot' && random.chance(0.5);
+    if (hasRested && isUnread) world.tally('old value overwritten unread');
+    const set = (region: string): Promise<void> => {
+      const command = update(entity, { field: register, op: 'set', value: this.unique() });
+      return client.sendAtOnce(isUnread ? { ...command, observed: emptyVector } : command, [region]);
+    };
+    await Promise.all(regions.map(set));
+  }
+
+  /** A migration: when a release adds the field, its region writes it in each entity. A revision then concerns them all. */
+  private async fillAddedField(region: string): Promise<void> {
+    const { world } = this;
+    const isDeployed = (): boolean =>
+      world.releaseOf(region) !== 'first' &&
+      world.processesOf(region).some(({ service }) => !service.refusal);
+    for (; !isDeployed(); await world.pause(pollMillis)) if (world.now >= this.untilMillis) return;
+    const random = this.random.branch(`migration ${region}`);
+    await world.pause(random.between(0, 800));
+    const release = world.releaseOf(region);
+    const fill = ({ entity }: (typeof quiet)[number]): Promise<void> => {
+      const operation = drawAddedOperation({ type: entity.type, release }, random, this.unique());
+      return this.client.sendAtOnce(update(entity, operation), [region]);
+    };
+    if (release !== 'first') await Promise.all(quiet.map(fill));
+  }
+
+  private unique(): string {
+    this.writes += 1;
+    return `quiet${this.writes}`;
+  }
+}
+
+function update(entity: EntityRef, operation: FieldOperation): Command {
+  return { entity, kind: 'update', operations: [operation] };
+}
