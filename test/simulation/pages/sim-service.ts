@@ -2,7 +2,10 @@ import { problemOf } from '@atoll/api/problem.js';
 import type { Notice } from '@atoll/api/types.js';
 import { NoResponse, RequestRefused } from '@atoll/client';
 import { combineRegions, type Clock, type RegionClient } from '@atoll/client/internal';
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { union } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import type { RegionService } from '@atoll/engine/ports/service.js';
 import { Signal } from '@atoll/engine/runtime/signal.js';
 import { LiveService } from '@atoll/nestjs/internal';
 import { createRegionApi, type RegionApi } from '@atoll/region/operations/region-api.js';
@@ -10,6 +13,8 @@ import { readRequestContext, type RequestContext } from '@atoll/region/operation
 import { validate } from '@atoll/region/operations/validation.js';
 import { changeRequest, getManyRequest, queryRequest } from '@atoll/api/requests.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { readEvent } from '../checks/commit-checks.js';
+import { deletedFrom } from '../checks/deleted-events.js';
 import type { SimProcess } from '../world/sim-process.js';
 import { toRefusal, type SimWorld } from '../world/sim-world.js';
 
@@ -43,6 +48,24 @@ export function createSimService(surroundings: Surroundings, nearest: string): L
   const regions = world.regions.map((region) => new SimRegionClient(surroundings, region));
   const atoll = combineRegions(regions as unknown as readonly RegionClient[], { nearest, clock });
   return new LiveService({ atoll, report: (error) => world.note(`the service reports ${String(error)}`) });
+}
+
+/**
+ * The version in the response to a retry is read from its event. Only in the simulation do the records of commands outlast their
+ * events (PROTOCOL §16). The service for pages would take the smaller version for one from before an erasure.
+ */
+function withKeptEvents(world: SimWorld, { service, region }: SimProcess): SimProcess['service'] {
+  const submit: RegionService['submit'] = async (...request) => {
+    const outcome = await service.submit(...request);
+    const { events } = deletedFrom(world.database(region).memory);
+    const deleted = outcome.replayed && events.get(formatDot(outcome.dot, outcome.shard));
+    if (!deleted) return outcome;
+    return { ...outcome, seen: union(outcome.seen, readEvent(deleted.record.bytes).context) };
+  };
+  if (!world.shape.deletesEvents) return service;
+  return new Proxy(service, {
+    get: (target, name): unknown => (name === 'submit' ? submit : Reflect.get(target, name)),
+  });
 }
 
 type Options = Parameters<RegionClient['change']>[2];
@@ -160,7 +183,7 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
     const api =
       this.apis.get(process) ??
       createRegionApi({
-        service: process.service,
+        service: withKeptEvents(world, process),
         types: process.service.types,
         region: this.region,
         allRegions: world.regions,
