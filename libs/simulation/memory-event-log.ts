@@ -71,6 +71,15 @@ const notStored: IndexProgress = { isReady: false, done: 0, total: 0 };
 /** How long a process stays listed after its last renewal. */
 const processForgottenMillis = 3_600_000;
 
+interface OrderedEntity {
+  readonly key: string;
+  readonly entity: EntityRef;
+  readonly order: string;
+}
+
+/** A text that `<` orders as `compareUtf8` orders the id, and much faster. */
+const orderOf = (id: string): string => Buffer.from(id).toString('latin1');
+
 /**
  * The event log in memory. It passes the same contract tests as the Postgres adapter.
  *
@@ -80,6 +89,7 @@ const processForgottenMillis = 3_600_000;
 export class MemoryEventLog extends MemoryRetention implements EventLog {
   readonly identity: RegionIdentity;
   readonly copySource: MemoryCopySource;
+  private sorted = { keys: [] as readonly string[], entities: [] as readonly OrderedEntity[] };
 
   constructor(database: MemoryDatabase) {
     super(database);
@@ -407,15 +417,28 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
   }
 
   async entityRows(type: string, from: string, { limit, bytesMax }: PageSize): Promise<readonly EntityRow[]> {
-    const { entities, bases } = this.database;
-    const withoutRow = [...bases].flatMap(([key, { entity }]) =>
-      entities.has(key) ? [] : [{ entity, shard: 0, state: '', value: null }],
-    );
-    const page = [...entities.values(), ...withoutRow]
-      .filter(({ entity }) => entity.type === type && compareUtf8(entity.id, from) >= 0)
-      .sort((a, b) => compareUtf8(a.entity.id, b.entity.id))
-      .slice(0, limit);
+    const page: EntityRow[] = [];
+    const first = orderOf(from);
+    for (const { key, entity, order } of this.entitiesInOrder()) {
+      if (page.length === limit) break;
+      if (order >= first && entity.type === type)
+        page.push(this.database.entities.get(key) ?? { entity, shard: 0, state: '', value: null });
+    }
     return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
+  }
+
+  /** Sorts again only if the keys have changed. A verification of 100,000 entities reads thousands of pages. */
+  private entitiesInOrder(): readonly OrderedEntity[] {
+    const { entities, bases } = this.database;
+    const keys = [...entities.keys(), ...bases.keys()];
+    if (keys.length !== this.sorted.keys.length || keys.some((key, at) => key !== this.sorted.keys[at])) {
+      const all = [...new Set(keys)].map((key) => {
+        const { entity } = entities.get(key) ?? bases.get(key)!;
+        return { key, entity, order: orderOf(entity.id) };
+      });
+      this.sorted = { keys, entities: all.sort((a, b) => compareUtf8(a.entity.id, b.entity.id)) };
+    }
+    return this.sorted.entities;
   }
 
   async hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]> {
