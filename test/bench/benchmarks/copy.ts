@@ -10,7 +10,7 @@ import { rateRow } from '../report.js';
 import { pairedRatios } from '../statistics.js';
 
 const plans = {
-  full: { rounds: 5, seconds: 20, entities: 200_000 },
+  full: { rounds: 5, seconds: 8, entities: 100_000 },
   smoke: { rounds: 1, seconds: 0.2, entities: 200 },
 };
 

@@ -4,7 +4,7 @@ import { rateRow } from '../report.js';
 import { pairedRatios } from '../statistics.js';
 
 const plans = {
-  full: { rounds: 5, seconds: 20, markMillis: 500, orders: 10_000 },
+  full: { rounds: 3, seconds: 15, markMillis: 500, orders: 10_000 },
   smoke: { rounds: 1, seconds: 0.2, markMillis: 50, orders: 200 },
 };
 
