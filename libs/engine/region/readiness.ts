@@ -29,6 +29,7 @@ export class Readiness {
   /** Health checks need no token, so any number of them may cause only one query at a time. */
   private readonly ownersQuery = new SingleFlight(() => this.context.log.owners());
   private readonly startedMillis: number;
+  /** The result of the last health check. */
   private wasReady = false;
 
   constructor(

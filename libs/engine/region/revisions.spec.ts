@@ -126,28 +126,18 @@ describe('after a revision of a field, without a further write', () => {
     }
   });
 
-  it('a delete has no conflict with a change that the policy cannot read', async () => {
+  it.each([
+    ['a delete has no conflict with a change that the policy cannot read', counter()],
+    [
+      'an entity is computed again although a delete has removed the field from its state',
+      boundedCounter({ min: 0 }),
+    ],
+  ])('%s', async (_name, rival) => {
     await write('us', { field: 'title', op: 'set', value: 'first' });
     await world.converged();
     world.links.isolate('eu', regions);
     await deploy('us', addWinsSet());
-    await deploy('eu', counter());
-    await write('eu', increment);
-    await world.run(world.region('us').submit({ entity: note, kind: 'delete', operations: [] }, wait));
-    world.links.healAll();
-    await world.clock.advance(5_000);
-    expect(await conflictsIn('eu')).toHaveLength(1);
-    await deploy('eu', addWinsSet());
-    await expectTags(undefined);
-    for (const region of regions) expect(await conflictsIn(region), region).toEqual([]);
-  });
-
-  it('an entity is computed again although a delete has removed the field from its state', async () => {
-    await write('us', { field: 'title', op: 'set', value: 'first' });
-    await world.converged();
-    world.links.isolate('eu', regions);
-    await deploy('us', addWinsSet());
-    await deploy('eu', boundedCounter({ min: 0 }));
+    await deploy('eu', rival);
     await write('eu', increment);
     await world.run(world.region('us').submit({ entity: note, kind: 'delete', operations: [] }, wait));
     world.links.healAll();
