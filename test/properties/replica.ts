@@ -1,7 +1,12 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { indexOfTail, mayConflict, type ConflictIndex } from '@atoll/core/conflicts/conflict-index.js';
-import { EntityConflicts, isFinal, type KnownConflicts } from '@atoll/core/conflicts/entity-conflicts.js';
+import {
+  EntityConflicts,
+  isFinal,
+  missedFinalResolver,
+  type KnownConflicts,
+} from '@atoll/core/conflicts/entity-conflicts.js';
 import { resolveInSteps, type TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import { resolvedBy, unresolved } from '@atoll/core/conflicts/resolutions.js';
 import {
@@ -148,7 +153,7 @@ export class IncrementalResolutions {
   reads = 0;
 
   /**
-   * @param stable events with which no later event is concurrent
+   * @param stable events with which the region expects no later event to be concurrent
    * @param isEvicted whether the region forgets the conflicts after the event, except for their summary
    */
   apply(before: Replica, event: Event, stable: VersionVector, isEvicted: boolean): void {
@@ -170,18 +175,19 @@ export class IncrementalResolutions {
       this.#rows.clear();
       for (const row of all) this.#rows.set(row.id, row);
     } else {
+      if (missedFinalResolver(conflicts, event))
+        conflicts.replace(type, state.copies, [...this.#rows.values()]);
       let changed = conflicts.apply(type, state.copies, event);
       if (changed === undefined) {
         this.reads += 1;
-        const rows = [...this.#rows.values()].filter((row) => !isFinal(row, stable));
+        const rows = [...this.#rows.values()].filter((row) => !isFinal(row, conflicts.finalResolvers));
         conflicts = new EntityConflicts({ ...this.#known, conflicts: rows });
         changed = conflicts.apply(type, state.copies, event) ?? [];
       }
       conflicts.add(type, state.copies, added);
       for (const row of [...changed, ...added]) this.#rows.set(row.id, row);
     }
-    const { summary, conflicts: kept } = conflicts.known(stable);
-    this.#known = { summary, conflicts: isEvicted ? undefined : kept };
+    this.#known = { ...conflicts.known(stable), ...(isEvicted && { conflicts: undefined }) };
   }
 
   texts(): readonly string[] {

@@ -15,6 +15,7 @@ it.each([
   [277, 'after a fork, the context of an event names a retry of its own command'],
   [319, 'an atomic group waits for an event of an ended stream, which waits for another shard'],
   [570, 'a process runs on while its database is restored, and sends a heartbeat with the earlier cursors'],
+  [6687, 'after a fork, a lost event returns that is concurrent with the stable resolver of a conflict'],
 ])('seed %i: %s', async (seed) => {
   expect((await simulate(seed)).failure).toBeUndefined();
 });

@@ -1,6 +1,14 @@
-import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
+import {
+  covers,
+  emptyVector,
+  includes,
+  union,
+  withDot,
+  type VersionVector,
+} from '../clocks/version-vector.js';
 import type { CopiesByDot } from '../crdt/duplicates.js';
 import { combineSummaries, mayResolve, type ConflictSummary } from '../entity/conflict-summary.js';
+import type { EntityState } from '../entity/entity-state.js';
 import type { EntityType } from '../entity/entity-type.js';
 import type { Event } from '../events/event.js';
 import { resolvedBy } from './resolutions.js';
@@ -12,6 +20,19 @@ export interface KnownConflicts {
   readonly summary: ConflictSummary | undefined;
   /** `undefined` if they are in the database only. */
   readonly conflicts: readonly TrackedConflict[] | undefined;
+  /** Stored with the state too. Conflicts that these events resolved are left out. */
+  readonly finalResolvers?: VersionVector | undefined;
+}
+
+/**
+ * Whether the event is concurrent with a stable one that resolved a conflict. Then it may resolve a conflict that the summary
+ * leaves out. Only an event that returns after an unnoticed restore is (PROTOCOL §4).
+ */
+export function missedFinalResolver(
+  { finalResolvers }: Pick<EntityState, 'finalResolvers'>,
+  { context }: Event,
+): boolean {
+  return finalResolvers !== undefined && !covers(context, finalResolvers);
 }
 
 const noConflicts: readonly TrackedConflict[] = [];
@@ -23,8 +44,11 @@ export class EntityConflicts {
   /** Conflicts that were added since. Not used any more once there is a tracker. */
   readonly #added: TrackedConflict[] = [];
   #tracker: ResolutionTracker | undefined;
+  /** To read the conflicts, request those that these events have not resolved. */
+  readonly finalResolvers: VersionVector;
 
-  constructor({ summary, conflicts }: KnownConflicts) {
+  constructor({ summary, conflicts, finalResolvers = emptyVector }: KnownConflicts) {
+    this.finalResolvers = finalResolvers;
     this.#summary = summary;
     this.#conflicts = summary === undefined ? noConflicts : conflicts;
   }
@@ -56,24 +80,43 @@ export class EntityConflicts {
     else this.#added.push(...found);
   }
 
-  /** Replaces all conflicts, after a duplicate has changed them. */
+  /** Replaces all conflicts, after a duplicate has changed them, or before an event that missed a final resolver. */
   replace(type: EntityType, copies: CopiesByDot, conflicts: readonly TrackedConflict[]): void {
     this.#tracker = new ResolutionTracker(type, copies, conflicts.map(toTracked));
     this.#summary = this.#tracker.summary();
   }
 
-  /** @param stable events with which no event can be concurrent any more. What they resolved is final. */
+  /** @param stable what these events resolved becomes final */
   known(stable: VersionVector): KnownConflicts {
-    if (this.#summary === undefined) return { summary: undefined, conflicts: undefined };
-    if (!this.#summary.isOpen && covers(stable, this.#summary.resolvers))
-      return { summary: undefined, conflicts: undefined };
+    const summary = this.#summary;
+    let { finalResolvers } = this;
+    if (summary === undefined) return { summary, conflicts: undefined, finalResolvers };
+    if (!summary.isOpen && covers(stable, summary.resolvers))
+      return {
+        summary: undefined,
+        conflicts: undefined,
+        finalResolvers: union(finalResolvers, summary.resolvers),
+      };
     if (!this.#tracker) {
       const conflicts = this.#added.length === 0 ? this.#conflicts : this.#conflicts?.concat(this.#added);
-      return { summary: this.#summary, conflicts };
+      return { summary, conflicts, finalResolvers };
     }
-    const conflicts = [...this.#tracker.all()].filter((conflict) => !isFinal(conflict, stable));
-    return { summary: this.#summary, conflicts };
+    const conflicts: TrackedConflict[] = [];
+    for (const conflict of this.#tracker.all()) {
+      if (!isFinal(conflict, stable)) conflicts.push(conflict);
+      else
+        for (const resolver of conflict.resolutions.values())
+          if (resolver) finalResolvers = withDot(finalResolvers, resolver.dot);
+    }
+    return { summary, conflicts, finalResolvers };
   }
+}
+
+/** The state with what it stores about its conflicts. */
+export function withConflicts(state: EntityState, known: KnownConflicts): EntityState {
+  const finalResolvers = known.finalResolvers?.size === 0 ? undefined : known.finalResolvers;
+  if (known.summary === state.conflicts && finalResolvers === state.finalResolvers) return state;
+  return { ...state, conflicts: known.summary, finalResolvers };
 }
 
 /** Without the changes of both sides, which can be large: the conflicts of an entity stay in memory. */
@@ -81,7 +124,7 @@ function toTracked({ id, field, low, high, resolutions }: TrackedConflict): Trac
   return { id, field, low, high, resolutions };
 }
 
-/** Whether no later event can change the resolutions of a conflict. */
+/** Whether a conflict is resolved, and only by these events. */
 export function isFinal({ resolutions }: TrackedConflict, stable: VersionVector): boolean {
   if (resolvedBy(resolutions) === null) return false;
   return [...resolutions.values()].every((resolver) => resolver === null || includes(stable, resolver.dot));

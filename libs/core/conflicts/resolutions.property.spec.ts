@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { dotKey } from '../clocks/dot.js';
-import { intersection, type VersionVector } from '../clocks/version-vector.js';
+import { intersection, withDot, type VersionVector } from '../clocks/version-vector.js';
 import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
 import {
   historySteps,
@@ -25,13 +25,18 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
   test(`INV-7: ${onDelete}: in any order of arrival, conflicts are resolved by the event of the definition`, () => {
     let [open, resolved, reads] = [0, 0, 0];
     fc.assert(
-      fc.property(histories, fc.nat(), (events, seed) => {
+      fc.property(histories, fc.nat(), fc.boolean(), (events, seed, hasLostEvents) => {
         const random = randomBelow(seed);
         const conflicts = new IncrementalResolutions();
         let replica = emptyReplica(type);
         const order = inRandomOrder(events, seed);
         for (const [at, event] of order.entries()) {
-          conflicts.apply(replica, event, stableBefore(order, at), random(3) === 0);
+          // After an unnoticed restore, a region does not know that more events will arrive.
+          const stable =
+            hasLostEvents && random(2) === 0
+              ? withDot(replica.state.seen, event.dot)
+              : stableBefore(order, at);
+          conflicts.apply(replica, event, stable, random(3) === 0);
           replica = receive(replica, event);
           if (at < order.length - 1 && random(4) > 0) continue;
           const expected = conflictsByDefinition(type, replica.log);

@@ -66,6 +66,11 @@ export interface EntityState {
    */
   readonly conflicts?: ConflictSummary | undefined;
   /**
+   * The latest stable event per actor that resolved a conflict. `conflicts` leaves out what these resolved. Not part of the value,
+   * and may differ between regions.
+   */
+  readonly finalResolvers?: VersionVector | undefined;
+  /**
    * Only after decoding: the stored state has a field of another revision, or one that this process does not know, or a delete may
    * have removed such a field. The entity has to be computed again from its log before it changes.
    */
@@ -131,7 +136,7 @@ export function unwrittenValue({ policy, fallback = null }: Field): Json {
  * `seen`, which is the case until the first delete or duplicate.
  */
 export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
-  const { seen, events, liveUpdates, dependencies, conflicts, erased } = state;
+  const { seen, events, liveUpdates, dependencies, conflicts, finalResolvers, erased } = state;
   const areAllLive = liveUpdates === seen || compare(liveUpdates, seen) === 'equal';
   const encoded: [string, Json][] = [];
   for (const [name, field] of state.fields) {
@@ -143,7 +148,7 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
   const fields = Object.fromEntries(encoded);
   const revisions = deletes.length > 0 ? revisionsOf(type) : 0;
   // Keys are in canonical order, which makes `canonicalText` fast.
-  if (!dependencies && !conflicts && !erased && areAllLive && revisions === 0)
+  if (!dependencies && !conflicts && !finalResolvers && !erased && areAllLive && revisions === 0)
     return { copies, deletes, events, fields, seen: encodeVector(seen) };
   return {
     ...(conflicts && { conflicts: encodeConflictSummary(conflicts) }),
@@ -153,6 +158,7 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
     ...(erased && { erased: [encodeVector(erased.by), encodeVector(erased.events)] }),
     events,
     fields,
+    ...(finalResolvers && { finalResolvers: encodeVector(finalResolvers) }),
     ...(revisions > 0 && { revisions }),
     seen: encodeVector(seen),
     ...(!areAllLive && { liveUpdates: encodeVector(liveUpdates) }),
@@ -220,6 +226,7 @@ export function decodeEntity(type: EntityType, json: Json): EntityState {
     copies,
     ...(stored.dependencies !== undefined && { dependencies: decodeDependencies(stored.dependencies) }),
     ...(stored.conflicts !== undefined && { conflicts: decodeConflictSummary(stored.conflicts) }),
+    ...(stored.finalResolvers !== undefined && { finalResolvers: decodeStoredVector(stored.finalResolvers) }),
     ...(stored.erased !== undefined && { erased: decodeErased(stored.erased) }),
     ...(isOutdated && { isOutdated }),
   };

@@ -90,7 +90,7 @@ class Region {
       compareWith: eventsToCompare(compared, ownActor).map(({ dot }) => whole.get(dotKey(dot))!),
     };
     const { copies } = rebuildFromLog(type, [...this.events, ...added]);
-    const input = { ...this.subject, ownActor, copies, stable: emptyVector, pairsMax };
+    const input = { ...this.subject, ownActor, copies, finalResolvers: emptyVector, pairsMax };
     const all = this.answer(applyPrepared(input, prepared), this.events);
     if (!all) throw new Error('only the region itself has created events meanwhile');
     this.change(all);
@@ -105,7 +105,7 @@ class Region {
     if (!mayChangeConflicts(type, before, added)) return undefined;
     const { copies } = state;
     const compared = added.map((event) => this.shorten(event));
-    const input = { ...this.subject, added: compared, copies, stable: emptyVector, pairsMax };
+    const input = { ...this.subject, added: compared, copies, finalResolvers: emptyVector, pairsMax };
     return this.answer(
       findConflictsAgain(input),
       events.map((event) => this.shorten(event)),

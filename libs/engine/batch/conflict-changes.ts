@@ -10,6 +10,7 @@ import {
 } from '@atoll/core/clocks/version-vector.js';
 import { ConflictIndex, mayConflict } from '@atoll/core/conflicts/conflict-index.js';
 import { conflictKeyText, findAllInSteps, type ConflictPair } from '@atoll/core/conflicts/conflicts.js';
+import { missedFinalResolver } from '@atoll/core/conflicts/entity-conflicts.js';
 import { pairsPerEventMax } from '@atoll/core/conflicts/footprints.js';
 import { isShortEvent } from '@atoll/core/conflicts/long-values.js';
 import { areEqual, unresolved } from '@atoll/core/conflicts/resolutions.js';
@@ -48,7 +49,7 @@ export function mayChangeConflicts(type: EntityType, state: EntityState, added: 
     const isCompared = mayConflict(type, event, { ...state, seen, deletes });
     seen = withDot(seen, event.dot);
     if (event.kind === 'delete') deletes = [...deletes, event.dot];
-    return isCompared || event.unread !== undefined;
+    return isCompared || event.unread !== undefined || missedFinalResolver(state, event);
   });
 }
 
@@ -120,7 +121,8 @@ export interface AddedEvents extends ConflictSubject {
   readonly base?: (Checkpoint & { readonly applied: VersionVector }) | undefined;
   /** Of the entity's state before the added events. */
   readonly copies: CopiesByDot;
-  readonly stable: VersionVector;
+  /** Of the stored state. */
+  readonly finalResolvers: VersionVector;
   /** Default: `pairsPerEventMax`. */
   readonly pairsMax?: number;
 }
@@ -154,7 +156,7 @@ interface ComparedEvents {
 export function* findConflictsAgain(
   input: AddedEvents,
 ): Generator<HistoryRequest | undefined, ConflictsAgain, unknown> {
-  const { type, added, stable, pairsMax = pairsPerEventMax } = input;
+  const { type, added, finalResolvers, pairsMax = pairsPerEventMax } = input;
   let { copies } = input;
   const eventsAbove = function* (
     vector: VersionVector,
@@ -173,10 +175,10 @@ export function* findConflictsAgain(
   // Then it also matters how many others have the same partner.
   if (events.length > pairsMax) events = yield* eventsAbove(intersection(unaffected, seenBy(events)));
 
-  // What an event that is not stable resolved, a concurrent one may resolve earlier.
+  // A concurrent event may resolve a conflict earlier than its resolver.
   const known = (yield {
     kind: 'conflicts',
-    above: intersection(unaffected, stable),
+    above: intersection(unaffected, finalResolvers),
   }) as readonly TrackedConflict[];
   // Events that a base has considered keep their conflicts: they change no revised field, and their partners may be deleted.
   const base = input.base?.state.events === 0 ? undefined : input.base;
@@ -277,7 +279,8 @@ export interface PreparedInput extends ConflictSubject {
   readonly ownActor: Actor;
   /** Of the entity's state with the added events. */
   readonly copies: CopiesByDot;
-  readonly stable: VersionVector;
+  /** Of the stored state. */
+  readonly finalResolvers: VersionVector;
   /** Default: `pairsPerEventMax`. */
   readonly pairsMax?: number;
 }
@@ -294,10 +297,10 @@ export function* applyPrepared(
   input: PreparedInput,
   { through, compareWith, ...prepared }: PreparedConflicts,
 ): Generator<HistoryRequest | undefined, AllConflicts | undefined, unknown> {
-  const { type, ownActor, copies, stable, pairsMax } = input;
+  const { type, ownActor, copies, finalResolvers, pairsMax } = input;
   const recent = (yield { kind: 'events', above: through }) as readonly Event[];
   if (recent.some(({ dot }) => dot.actor !== ownActor)) return undefined;
-  const known = (yield { kind: 'conflicts', above: stable }) as readonly TrackedConflict[];
+  const known = (yield { kind: 'conflicts', above: finalResolvers }) as readonly TrackedConflict[];
   const events = [...compareWith, ...recent];
   const ofRecent = new Set(recent.map(({ dot }) => dotKey(dot)));
   const isOfRecent = ({ low, high }: Pick<ConflictPair, 'low' | 'high'>): boolean =>

@@ -19,7 +19,11 @@ import {
   type EntityTail,
 } from '@atoll/core/conflicts/conflict-index.js';
 import { findConflicts, type ConflictPair } from '@atoll/core/conflicts/conflicts.js';
-import { EntityConflicts } from '@atoll/core/conflicts/entity-conflicts.js';
+import {
+  EntityConflicts,
+  missedFinalResolver,
+  withConflicts,
+} from '@atoll/core/conflicts/entity-conflicts.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import type { CopiesByDot } from '@atoll/core/crdt/duplicates.js';
 import { applyEvent } from '@atoll/core/entity/apply-event.js';
@@ -123,7 +127,8 @@ export class WorkingEntity {
     }
     this.conflicts = new EntityConflicts({
       summary: stored.conflicts,
-      conflicts: cached?.conflicts ?? context.data.conflicts(this.key, context.stable),
+      conflicts: cached?.conflicts ?? context.data.conflicts(this.key, stored.finalResolvers ?? emptyVector),
+      finalResolvers: stored.finalResolvers,
     });
   }
 
@@ -187,7 +192,7 @@ export class WorkingEntity {
     const { dependencies } = this.state;
     const { start, events } = this.eventsToRebuild(type, waiting);
     const state = rebuildFromLog(type, events, start);
-    const before = { ...this.state, conflicts: this.conflicts.known(this.context.stable).summary };
+    const before = withConflicts(this.state, this.conflicts.known(this.context.stable));
     const changes =
       this.isOutdated || mayChangeConflicts(type, before, waiting)
         ? this.findConflictsAgain(type, waiting, state.copies)
@@ -233,9 +238,11 @@ export class WorkingEntity {
 
   /** The conflicts that the event resolves. @throws Missing */
   private resolveConflicts(type: EntityType, event: Event): readonly TrackedConflict[] {
+    if (missedFinalResolver(this.conflicts, event))
+      this.conflicts.replace(type, this.state.copies, this.conflictsAbove(emptyVector));
     const resolved = this.conflicts.apply(type, this.state.copies, event);
     if (resolved) return resolved;
-    throw new Missing({ kind: 'conflicts', entity: this.entity, above: this.context.stable });
+    throw new Missing({ kind: 'conflicts', entity: this.entity, above: this.conflicts.finalResolvers });
   }
 
   private findConflicts(type: EntityType, event: Event): readonly ConflictRow[] {
@@ -285,7 +292,7 @@ export class WorkingEntity {
     const { isOutdated, state, context } = this;
     const seen = context.data.entity(this.key)?.state.seen ?? emptyVector;
     const base = this.outdatedStart && { ...this.outdatedStart, applied: seen };
-    const before = { isOutdated, base, copies: state.copies, stable: context.stable };
+    const before = { isOutdated, base, copies: state.copies, finalResolvers: this.conflicts.finalResolvers };
     const input = { ...this.subject(type), ...before, added };
     const changes =
       this.preparedChanges(type, added, copies) ?? this.answer(findConflictsAgain(input), first);
@@ -305,8 +312,9 @@ export class WorkingEntity {
     const other = added.find((event) => this.isReceived(event) && !isPrepared(event));
     if (other) throw new Missing({ kind: 'rebuild', entity: this.entity, dot: other.dot });
     if (added.length !== prepared.added.size) return undefined;
-    const { ownActor, stable } = this.context;
-    return this.answer(applyPrepared({ ...this.subject(type), ownActor, copies, stable }, prepared));
+    const { ownActor } = this.context;
+    const { finalResolvers } = this.conflicts;
+    return this.answer(applyPrepared({ ...this.subject(type), ownActor, copies, finalResolvers }, prepared));
   }
 
   private isReceived({ dot }: Event): boolean {
@@ -449,11 +457,11 @@ export class WorkingEntity {
     const type = this.context.types.get(this.entity.type);
     assert(type !== undefined, 'an entity with applied events has a known type');
     const value = storedValue(type, this.state);
-    const { summary } = this.conflicts.known(this.context.stable);
+    const state = withConflicts(this.state, this.conflicts.known(this.context.stable));
     return {
       entity: this.entity,
       shard: this.shard,
-      state: canonicalText(encodeEntity(type, this.stateWith(summary))),
+      state: canonicalText(encodeEntity(type, state)),
       value: value === undefined ? null : canonicalText(value),
     };
   }
@@ -463,18 +471,14 @@ export class WorkingEntity {
     return Math.floor(this.state.events / step) > Math.floor(this.eventsBefore / step);
   }
 
-  private stateWith(conflicts: EntityState['conflicts']): EntityState {
-    return conflicts === this.state.conflicts ? this.state : { ...this.state, conflicts };
-  }
-
   /** For the cache. */
   toCached(): CachedEntity {
     const { entity, shard, context } = this;
-    const { summary, conflicts } = this.conflicts.known(context.stable);
-    const state = this.stateWith(summary);
+    const known = this.conflicts.known(context.stable);
+    const state = withConflicts(this.state, known);
     const tail = this.tailToKeep(state);
     const index = this.reusableIndex(tail.tail.length);
-    return { entity, shard, state, ...tail, conflicts, ...(index && { index }) };
+    return { entity, shard, state, ...tail, conflicts: known.conflicts, ...(index && { index }) };
   }
 
   /** Beyond `tailEventsMax` or `tailBytesMax`, the oldest events are dropped, until half of the limit is left. */

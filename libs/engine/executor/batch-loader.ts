@@ -255,13 +255,14 @@ export class BatchLoader {
    *
    * @throws LogUnavailable
    */
-  async loadAhead({ items, queues }: ShardWork, { data, stable }: BatchContext, type: string): Promise<void> {
+  async loadAhead({ items, queues }: ShardWork, { data }: BatchContext, type: string): Promise<void> {
     const { limits, log, telemetry, types } = this.context;
     const isOfType = ({ entity }: { readonly entity: EntityRef }): boolean => entity.type === type;
     for (const { key, entity } of items.flatMap(subjectsOf).filter(isOfType)) {
       const cached = data.entity(key);
-      if (cached?.state.conflicts && !cached.conflicts && !data.conflicts(key, stable))
-        data.addConflicts(key, { above: stable, conflicts: await log.trackedConflicts(entity, stable) });
+      const above = cached?.state.finalResolvers ?? emptyVector;
+      if (cached?.state.conflicts && !cached.conflicts && !data.conflicts(key, above))
+        data.addConflicts(key, { above, conflicts: await log.trackedConflicts(entity, above) });
     }
     const received = items.flatMap((item) => this.receivedBy(queues.state, item)).filter(isOfType);
     let bytesLeft = limits.historyBytesMax / 2 / log.identity.shards;

@@ -2,6 +2,7 @@ import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import {
   causalSize,
   covers,
+  emptyVector,
   includes,
   intersection,
   withDot,
@@ -281,7 +282,7 @@ export class EntityCheckpoints implements Checkpoints {
       nowMillis: clock.wallMillis(),
       added: shorten(pending),
       copies: current.copies,
-      stable: this.parts.stable(shard),
+      finalResolvers: current.finalResolvers ?? emptyVector,
     });
     const pages = (above: VersionVector): AsyncIterable<readonly Event[]> => this.pages(shard, entity, above);
     const history = new EntityHistory(current.seen, { pages, shorten });

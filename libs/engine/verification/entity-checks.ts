@@ -417,7 +417,7 @@ export class EntityChecks {
   /** Without the parts in which regions may differ (INV-4). Empty for an entity without events. */
   private digestOf(state: EntityState): string {
     if (state.events === 0) return '';
-    const equal = { ...state, conflicts: undefined, dependencies: undefined };
+    const equal = { ...state, conflicts: undefined, finalResolvers: undefined, dependencies: undefined };
     return this.context.hashing.sha256OfText(canonicalText(encodeEntity(this.type, equal))).slice(0, 22);
   }
 

@@ -1,5 +1,5 @@
-import { withoutDots, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { EntityConflicts } from '@atoll/core/conflicts/entity-conflicts.js';
+import { emptyVector, withoutDots, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { EntityConflicts, withConflicts } from '@atoll/core/conflicts/entity-conflicts.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -66,10 +66,9 @@ export class EntityRebuilds {
     if (hashing.sha256OfText(storedBase ?? '') !== baseBefore) throw changed;
     const { state, history, base: newBase } = await checks.rebuilt(entity, base);
     const conflicts = new EntityConflicts({ summary: undefined, conflicts: undefined });
-    conflicts.replace(type, state.copies, await log.trackedConflicts(entity, stable(shard.shard)));
+    conflicts.replace(type, state.copies, await log.trackedConflicts(entity, emptyVector));
     const whole = {
-      ...state,
-      conflicts: conflicts.known(stable(shard.shard)).summary,
+      ...withConflicts(state, conflicts.known(stable(shard.shard))),
       dependencies: combineDependencies(undefined, history.dependencies, stable),
     };
     const value = storedValue(type, state);

@@ -340,6 +340,11 @@ function partsOf(
 /** INV-4. */
 function equalPartOf(state: string): string {
   if (!state.startsWith('{')) return state;
-  const { conflicts: _conflicts, dependencies: _dependencies, ...equal } = parseJson(state) as JsonObject;
+  const {
+    conflicts: _conflicts,
+    finalResolvers: _finalResolvers,
+    dependencies: _dependencies,
+    ...equal
+  } = parseJson(state) as JsonObject;
   return canonicalText(equal);
 }
