@@ -163,6 +163,44 @@ describe('a declaration', () => {
   ])('rejects %s', (_what, declare, code) => {
     expect(errorOf(declare).code).toBe(code);
   });
+
+  // `atoll dev` does not check the types of a declaration.
+  it.each([
+    [
+      'a schema in place of a policy',
+      () => entity({ fields: { title: z.string() as never } }),
+      /^fields\.title: .*lastWriterWins\(z\.string\(\)\)/,
+    ],
+    [
+      'a policy that is not called',
+      () => entity({ fields: { votes: counter as never } }),
+      /^fields\.votes: .*counter\(\)/,
+    ],
+    [
+      'a field that is undefined',
+      () => entity({ fields: { votes: undefined as never } }),
+      /^fields\.votes: /,
+    ],
+    ['fields outside of `fields`', () => entity({ votes: counter() } as never), /^entity needs \{ fields/],
+    [
+      'a type without `entity`',
+      () => defineAtoll({ entities: { card: { fields: { votes: counter() } } as never } }),
+      /^entities\.card: .*entity\(/,
+    ],
+    [
+      'a map of several fields',
+      () => addWinsMap({ votes: counter() } as never),
+      /^addWinsMap needs one merge policy/,
+    ],
+    ['a flag without options', () => flag(undefined as never), /^flag needs \{ concurrent/],
+    [
+      'a bounded counter without options',
+      () => boundedCounter(undefined as never),
+      /^boundedCounter needs \{ min/,
+    ],
+  ])('says how to correct %s', (_what, declare, message) => {
+    expect(errorOf(declare).message).toMatch(message);
+  });
 });
 
 describe('a custom policy', () => {

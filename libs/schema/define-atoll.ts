@@ -70,6 +70,8 @@ export function checkCustomPolicies({ entities }: Atoll): void {
 function entityType(name: string, declaration: EntityDeclaration): EntityType {
   const path = `entities.${name}`;
   checkName(name, 'entity type', path);
+  if (declaration?.schemaVersion === undefined)
+    throw new DeclarationError('invalid_options', 'declare the type with entity({ fields: { … } })', path);
   const { fields, onDelete, consistency, acks, schemaVersion, partitionBy, historyDays } = declaration;
   const named = Object.entries(fields);
   if (named.length === 0 || named.length > fieldsMax) {

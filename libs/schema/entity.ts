@@ -2,7 +2,7 @@ import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import { historyDaysMin, type DeleteRule } from '@atoll/core/entity/entity-type.js';
 import { DeclarationError } from './declaration-error.js';
-import type { Fields, OperationOf, ValueOf } from './field.js';
+import { hasPolicy, type Fields, type OperationOf, type ValueOf } from './field.js';
 import type { Indexes, IndexesFor } from './indexes.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
 
@@ -132,6 +132,7 @@ export function entity<
       `schemaVersion must be a whole number from 1 to ${schemaVersionMax}`,
     );
   }
+  checkPolicies(fields);
   checkLeases(fields);
   if (historyDays !== undefined) checkHistoryDays(historyDays);
   const { expires = false } = options;
@@ -165,6 +166,18 @@ function checkHistoryDays(days: number): void {
     'invalid_options',
     `historyDays must be a whole number from ${historyDaysMin} to ${historyDaysMax}; leave it out to keep all events`,
   );
+}
+
+function checkPolicies(fields: Fields | undefined): void {
+  if (fields === undefined) throw new DeclarationError('invalid_options', 'entity needs { fields: { … } }');
+  for (const [name, field] of Object.entries(fields)) {
+    if (hasPolicy(field)) continue;
+    throw new DeclarationError(
+      'invalid_options',
+      'a field needs a merge policy, such as lastWriterWins(z.string()) or counter()',
+      `fields.${name}`,
+    );
+  }
 }
 
 function checkLeases(fields: Fields): void {

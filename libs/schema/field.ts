@@ -23,6 +23,11 @@ export interface FieldDeclaration<Value = unknown, Operation = unknown, Keys = u
   readonly '~types'?: { readonly value: Value; readonly operation: Operation; readonly keys?: Keys };
 }
 
+/** A declaration can be JavaScript, and `atoll dev` does not check its types. */
+export function hasPolicy(field: FieldDeclaration | undefined): boolean {
+  return field?.policy !== undefined;
+}
+
 export type Fields = Readonly<Record<string, FieldDeclaration>>;
 
 export type ValueOf<Field> = Field extends FieldDeclaration<infer Value, unknown> ? Value : never;

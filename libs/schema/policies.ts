@@ -3,7 +3,7 @@ import * as core from '@atoll/core/crdt/policies.js';
 import type { FlagOptions } from '@atoll/core/crdt/collections/flag.js';
 import { allowsEverything, type Shape } from '@atoll/core/entity/value-shape.js';
 import { DeclarationError } from './declaration-error.js';
-import type { FieldDeclaration, OperationOf, ValueOf } from './field.js';
+import { hasPolicy, type FieldDeclaration, type OperationOf, type ValueOf } from './field.js';
 import { shapeOfSchema, withSiblings } from './schema-shape.js';
 import type { InputOf, OutputOf, StandardSchema } from './standard-schema.js';
 import { toJson, valueSchema } from './value-schema.js';
@@ -144,7 +144,7 @@ export function boundedCounter(options: {
    */
   readonly escrowLease?: { readonly millis: number };
 }): FieldDeclaration<BoundedValue, BoundedOperation, { readonly orderBy: number }> {
-  const { min, max, escrowLease } = options;
+  const { min, max, escrowLease } = { ...options };
   const leaseMillis = escrowLease?.millis;
   const isLease = Number.isInteger(leaseMillis) && leaseMillis !== undefined;
   if (
@@ -181,7 +181,7 @@ export interface SetOperation<Element> {
 }
 
 /**
- * A set in which an add wins over concurrent removes.
+ * A set of texts, numbers or booleans, in which an add wins over concurrent removes.
  *
  * @param schema of one element, for example `z.int()`. Without it, elements are text for the compiler and for the command
  *   line; clients of the API can add any scalar.
@@ -215,7 +215,7 @@ export function removeWinsSet<Schema extends ElementSchema = StandardSchema<stri
 export function flag(
   options: FlagOptions,
 ): FieldDeclaration<boolean, { readonly op: 'enable' | 'disable' }, { readonly by: boolean }> {
-  const { concurrent } = options;
+  const { concurrent } = { ...options };
   if (concurrent !== 'enable-wins' && concurrent !== 'disable-wins') {
     throw new DeclarationError(
       'invalid_options',
@@ -249,7 +249,7 @@ const statusLengthMax = 64;
 
 /**
  * A status that only advances in the declared order. Of concurrent advances, the furthest wins. The initial
- * value is the first status.
+ * value is the first status. An advance to an earlier status succeeds, and the value stays.
  *
  * @throws DeclarationError if names are missing, repeated or too long
  */
@@ -293,6 +293,12 @@ type MapOperation<Field> =
 export function addWinsMap<const Field extends FieldDeclaration>(
   inner: Field,
 ): FieldDeclaration<Readonly<Record<string, ValueOf<Field>>>, MapOperation<Field>> {
+  if (!hasPolicy(inner)) {
+    throw new DeclarationError(
+      'invalid_options',
+      'addWinsMap needs one merge policy for all its entries, such as counter() or lastWriterWins(z.object({ … }))',
+    );
+  }
   if (inner.fallback !== undefined) {
     throw new DeclarationError(
       'invalid_options',
