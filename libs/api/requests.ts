@@ -31,9 +31,9 @@ const wellFormed = (text: string): boolean => isWellFormed(text);
 const badText = 'The text holds U+0000 or a lone surrogate.';
 
 /** A text of at most `lengthMax` UTF-16 code units. `max()` alone counts code points, which can be two units each. */
-function text(lengthMax: number) {
+function text(lengthMax: number, ifMissing?: string) {
   return z
-    .string()
+    .string({ error: ({ input }) => (input === undefined ? ifMissing : undefined) })
     .max(lengthMax)
     .check(({ value, issues }) => {
       if (value.length <= lengthMax) return;
@@ -66,7 +66,10 @@ const version = z
   .max(versionLengthMax)
   .meta({ description: 'The ETag of a read or write, with or without its quotes', example: 'ZXV-MSAz' });
 
-const operation = z.looseObject({ field: text(256).min(1), op: text(64).min(1) }).meta({
+const missingField =
+  "Missing. A change has operations, such as { field: 'title', op: 'set', value: 'Plan' }.";
+
+const operation = z.looseObject({ field: text(256, missingField).min(1), op: text(64).min(1) }).meta({
   id: 'Operation',
   description:
     'One operation on one field: `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. Registers: `set` value. Counters: `increment` by. Sets: `add`, `remove` element. Flag: `enable`, `disable`. Max, min: `raise`, `lower` value. Ordered status: `advance` to. Map: `at` key then `{ op, … }`, `remove` key. Text: `splice` index, delete, insert; `update` update (base64).',

@@ -165,6 +165,10 @@ describe('an entity over HTTP', () => {
     expect(await detailOf('POST', '/v1/entities/cart/a/changes', { body: {} })).toBe(
       '/operations: Missing; expected array.',
     );
+    const values = { operations: [{ coupon: 'A' }] };
+    expect(await detailOf('POST', '/v1/entities/cart/a/changes', { body: values })).toMatch(
+      /^\/operations\/0\/field: .*\{ field: 'title', op: 'set', value: /,
+    );
     expect(await detailOf('PATCH', '/v1/cart/a', { body: {} })).toMatch(/^There is no PATCH .*\/docs/);
     expect(await detailOf('GET', '/v1/entities/')).toMatch(/^There is no GET .*\/docs/);
   });

@@ -66,7 +66,7 @@ const observedRequired: Rejection = {
   kind: 'rejected',
   code: 'observed_required',
   detail:
-    "The field has several concurrent values. Send 'observed' with the version you read, so that the write replaces them.",
+    "The field has several concurrent values. To replace them, send the version that you read as 'observed'. In the client, pass the read as 'basedOn'.",
   path: '',
 };
 
