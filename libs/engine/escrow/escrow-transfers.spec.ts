@@ -1,9 +1,11 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
+import { MemoryPeers } from '@atoll/simulation/memory-peers.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { PeerUnavailable } from '../ports/peers.js';
 import type { WriteOutcome } from '../ports/service.js';
 
 const stockType: EntityType = {
@@ -72,6 +74,23 @@ describe('new units of a bounded counter', () => {
     const world = await MemoryWorld.started({ regions, types });
     await change(world, 'eu', { op: 'increment', by });
     expect(await sharesIn(world)).toEqual(shares);
+  });
+
+  it('are requested by a later sale, however many requests for shares had no response', async () => {
+    const world = await MemoryWorld.started({ regions, types, limits: { escrowShortagesMax: 2 } });
+    const requests = vi.spyOn(MemoryPeers.prototype, 'requestEscrow');
+    onTestFinished(() => requests.mockRestore());
+    requests.mockRejectedValue(new PeerUnavailable('no response'));
+    const operations = [{ field: 'units', op: 'increment', by: 9 }];
+    for (const id of ['a', 'b', entity.id]) {
+      const command = { entity: { ...entity, id }, kind: 'update', operations } as const;
+      await world.run(world.region('eu').submit(command, { maxWaitMillis: 500 }));
+      await world.converged();
+    }
+    requests.mockRestore();
+    expect(await sharesIn(world)).toEqual([9, 0, 0]);
+    await change(world, 'us', { op: 'spend', by: 1 });
+    expect(await read(world, 'us')).toMatchObject({ value: 8 });
   });
 
   it('are placed by the change that adds them, if it says so', async () => {

@@ -83,7 +83,7 @@ const drainedMillis = 600_000;
 /** A region prefetches escrow when it has less than 1/4 of its fair share, or none. */
 const prefetchDivisor = 4;
 /** Limit of memory (INV-15). */
-const shortagesMax = 10_000;
+const drainedMax = 10_000;
 
 /**
  * Requests escrow of bounded counters from other regions, the one with the highest balance first. One round of requests
@@ -142,7 +142,7 @@ export class EscrowTransfers {
     if (shortage === undefined)
       throw new OperatingError(
         'overloaded',
-        `more than ${shortagesMax} bounded counters are waiting for escrow`,
+        `more than ${this.context.limits.escrowShortagesMax} bounded counters are waiting for escrow`,
       );
     shortage.needs.add(need);
     try {
@@ -203,7 +203,7 @@ export class EscrowTransfers {
     this.drained.delete(key);
     this.drained.set(key, this.context.clock.monotonicMillis() + drainedMillis);
     const [oldest] = this.drained.keys();
-    if (this.drained.size > shortagesMax && oldest !== undefined) this.drained.delete(oldest);
+    if (this.drained.size > drainedMax && oldest !== undefined) this.drained.delete(oldest);
   }
 
   private isDrained(wanted: WantedEscrow): boolean {
@@ -325,7 +325,9 @@ export class EscrowTransfers {
   private shortageOf(wanted: WantedEscrow): Shortage | undefined {
     const key = wantedKey(wanted);
     const known = this.shortages.get(key);
-    if (known || this.shortages.size >= shortagesMax) return known;
+    if (known) return known;
+    if (this.shortages.size >= this.context.limits.escrowShortagesMax && !this.forgetOldest())
+      return undefined;
     const shortage: Shortage = {
       wanted,
       needs: new Set(),
@@ -336,6 +338,16 @@ export class EscrowTransfers {
     };
     this.shortages.set(key, shortage);
     return shortage;
+  }
+
+  /**
+   * Forgets a counter that only has requests without a response. They stay until the counter is short again, which may never happen.
+   * At worst, another region then transfers escrow twice.
+   */
+  private forgetOldest(): boolean {
+    for (const [key, { needs, round }] of this.shortages)
+      if (needs.size === 0 && round === undefined) return this.shortages.delete(key);
+    return false;
   }
 
   private removeIfIdle(shortage: Shortage): void {

@@ -82,6 +82,8 @@ const fixedLimits = {
    * it. 0: the units stay in the region that added them until another one needs some.
    */
   escrowSharesMax: 256,
+  /** Bounded counters of which a process remembers its requests for escrow (INV-15). */
+  escrowShortagesMax: 10_000,
   /**
    * Applied events kept per cached entity, to detect conflicts without reading the log. The value covers the
    * events that are not stable yet of an entity with a thousand writes per second.
