@@ -57,7 +57,7 @@ export interface ErasureRow {
   readonly completedMillis: number | null;
 }
 
-/** The part of `EventLog` that deletes old events. Methods throw `LogUnavailable`. */
+/** The part of `EventLog` that deletes old events. Methods throw `LogUnavailable`, and `OperatingError` internal for a damaged mark or audit entry. */
 export interface RetentionLog {
   /** As `EventLog.states`, for bases. `undefined` for an entity that has all its events. */
   bases(entities: readonly EntityRef[], bytesMax: number): Promise<readonly (string | undefined)[]>;

@@ -65,8 +65,13 @@ export class Expiry {
     for (const shard of this.parts.workQueue.owned()) {
       const ageMillis = nowMillis - (this.scannedAtMillis.get(`${shard} ${type.name}`) ?? -Infinity);
       if (ageMillis < timing.historyDayMillis || !this.freshRegions(shard)) continue;
-      const target = await this.parts.marks.target(shard, type.historyDays ?? Infinity);
-      if (target) oldEvents.set(shard, target.upTo);
+      try {
+        const target = await this.parts.marks.target(shard, type.historyDays ?? Infinity);
+        if (target) oldEvents.set(shard, target.upTo);
+      } catch (error) {
+        // A damaged mark concerns only its shard. Retention reports it.
+        if (!(error instanceof OperatingError)) throw error;
+      }
     }
     for (let after: string | undefined; oldEvents.size > 0 && !this.rounds.isStopping;) {
       const rows = await log.listEntities(type.name, after, pageRows, pageBytesMax);

@@ -6,7 +6,7 @@ const remedies = {
   quarantine: 'Resolve the quarantined events',
   policies: 'Deploy one declaration in all regions',
   damage: 'Run atoll verify --deep, and repair what it names',
-  database: 'Look at the log of Postgres',
+  database: 'Repair the row if one is named, or look at the log of Postgres',
 };
 
 /** Why old events of a shard are not deleted. */

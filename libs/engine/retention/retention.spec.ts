@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import {
   addWinsSet,
   counter,
@@ -160,6 +161,31 @@ describe('retention', () => {
     await world.clock.advance(historyMillis);
     expect(await problemsOf(world, 'us')).toMatch(/The log is held.*statement timeout/);
   });
+
+  it.each(['marks', 'openErasures'] as const)(
+    'reports a damaged row that `%s` meets, serves meanwhile, and continues after the repair',
+    async (read) => {
+      let isDamaged = true;
+      const world = await start({
+        types: defineAtoll({ entities: { note: entityOf({ fields, historyDays: 7, expires: true }) } })
+          .entityTypes,
+        observe: (_region, ports) => {
+          const intact = ports.log[read].bind(ports.log) as (...args: unknown[]) => Promise<unknown>;
+          const damaged = (...args: unknown[]) =>
+            isDamaged ? Promise.reject(new OperatingError('internal', 'A row is damaged')) : intact(...args);
+          return { ...ports, log: Object.assign(ports.log, { [read]: damaged }) };
+        },
+      });
+      await write(world, 'us', increment);
+      await world.clock.advance(historyMillis);
+      expect(await problemsOf(world, 'us')).toMatch(/The log is held.*A row is damaged/);
+      expect(storedIn(world, 'us')).toBeGreaterThan(0);
+      await write(world, 'us', increment);
+      isDamaged = false;
+      await world.clock.until(() => storedIn(world, 'us') === 0, 'the events are deleted');
+      expect(await problemsOf(world, 'us')).toBe('');
+    },
+  );
 
   it('holds only the entity whose log has lost the value that a client overwrites unread', async () => {
     const world = await start();

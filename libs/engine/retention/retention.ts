@@ -7,6 +7,7 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { ReadRefused } from '../ports/event-log.js';
@@ -71,7 +72,7 @@ export class Retention {
     reportHolds(this.context.telemetry, holds);
   }
 
-  /** Makes the mark of a shard, and deletes what is due. @throws LogUnavailable, ReadRefused */
+  /** Makes the mark of a shard, and deletes what is due. @throws LogUnavailable, ReadRefused, OperatingError */
   private async attend(state: ShardState): Promise<readonly Hold[]> {
     const { log, userTypes } = this.context;
     const { marks, erasures } = this.parts;
@@ -140,8 +141,9 @@ export class Retention {
   }
 }
 
-/** A statement that fails in every round, for example by its timeout, must not go unnoticed. */
+/** A statement that fails in every round, for example by its timeout or at a damaged row, must not go unnoticed. */
 function toHolds(error: unknown): readonly Hold[] {
-  if (!isStorageError(error) && !(error instanceof ReadRefused)) throw error;
+  if (!isStorageError(error) && !(error instanceof ReadRefused) && !(error instanceof OperatingError))
+    throw error;
   return [{ cause: 'database', detail: error.message, events: 1 }];
 }

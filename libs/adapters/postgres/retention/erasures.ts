@@ -1,5 +1,5 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
-import { assert } from '@atoll/core/encoding/assert.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { ErasureRow, OwnedShard, StreamPart } from '@atoll/engine/ports/retention-log.js';
@@ -8,8 +8,8 @@ import type { Statement } from '../protocol/binary-query.js';
 import { isOwner } from './deletions.js';
 
 const selectErasures = `
-    select convert_from(event, 'UTF8'), (extract(epoch from applied_at) * 1000)::int8,
-      (extract(epoch from completed_at) * 1000)::int8
+    select encode(event, 'hex'), (extract(epoch from applied_at) * 1000)::int8,
+      (extract(epoch from completed_at) * 1000)::int8, shard, actor, seq
     from atoll.erasure`;
 
 const readOfEntity: Statement = {
@@ -54,9 +54,13 @@ export async function completeErasure(
   await connections.run(complete, [shard, ownerEpoch, actor, seq]);
 }
 
-function readRow([text, applied, completed]: readonly unknown[]): ErasureRow {
-  const event = decodeEvent(text as string);
-  assert(event !== undefined, 'an audit entry has an event that this region has encoded');
+function readRow([hex, applied, completed, shard, actor, seq]: readonly unknown[]): ErasureRow {
+  const event = decodeEvent(Buffer.from(hex as string, 'hex').toString());
+  if (event === undefined) {
+    const row = `shard = ${Number(shard)} and actor = '${actor as string}' and seq = ${Number(seq)}`;
+    const remedy = `Copy the column event of atoll.erasure from another region, where ${row}`;
+    throw new OperatingError('internal', `the audit entry of an erasure is damaged. ${remedy}`);
+  }
   return {
     event,
     appliedMillis: Number(applied),

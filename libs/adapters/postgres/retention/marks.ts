@@ -1,7 +1,12 @@
-import { decodeVector, encodeVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { assert } from '@atoll/core/encoding/assert.js';
+import {
+  decodeVector,
+  emptyVector,
+  encodeVector,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import type { Mark, OwnedShard, StreamPart } from '@atoll/engine/ports/retention-log.js';
 import type { Connections } from '../connections.js';
 import { int8Array } from '../protocol/binary-array.js';
@@ -13,7 +18,7 @@ const newestNumber = '(select coalesce(max(number), 0) from atoll.mark where sha
 const readMarks: Statement = {
   name: 'atoll_marks',
   text: `
-    select mark.cursors::text, mark.created_millis
+    select mark.cursors::text, mark.created_millis, mark.number
     from unnest($2::int8[]) with ordinality as wanted (age, at)
     left join atoll.mark on mark.shard = $1::int2 and mark.number = ${newestNumber} - wanted.age
     order by wanted.at`,
@@ -25,9 +30,13 @@ export async function marks(
   ages: readonly number[],
 ): Promise<readonly (Mark | undefined)[]> {
   const rows = await connections.run(readMarks, [shard, int8Array([...ages])]);
-  return rows.map(([cursors, createdMillis]) =>
-    cursors === null ? undefined : { cursors: readVector(cursors), createdMillis: Number(createdMillis) },
-  );
+  return rows.map(([text, createdMillis, number]) => {
+    if (text === null) return undefined;
+    const cursors = readVector(text);
+    if (cursors) return { cursors, createdMillis: Number(createdMillis) };
+    const row = `shard = ${shard} and number = ${Number(number)}`;
+    throw new OperatingError('internal', `a mark is damaged. Run: delete from atoll.mark where ${row}`);
+  });
 }
 
 const insertMark: Statement = {
@@ -77,7 +86,8 @@ export async function retentionProgress(
   shard: number,
 ): Promise<ReadonlyMap<string, VersionVector>> {
   const rows = await connections.run(readProgress, [shard]);
-  return new Map(rows.map(([type, cursors]) => [type as string, readVector(cursors)]));
+  // Damaged progress counts as none, and the next step replaces it.
+  return new Map(rows.map(([type, cursors]) => [type as string, readVector(cursors) ?? emptyVector]));
 }
 
 const upsertProgress: Statement = {
@@ -101,8 +111,11 @@ function vectorText(vector: VersionVector): string {
   return JSON.stringify(encodeVector(vector));
 }
 
-function readVector(text: unknown): VersionVector {
-  const vector = decodeVector(parseJson(text as string) as Json);
-  assert(vector !== undefined, 'a stored version vector is an object of seqs');
-  return vector;
+/** @returns `undefined` if the text is damaged */
+function readVector(text: unknown): VersionVector | undefined {
+  try {
+    return decodeVector(parseJson(text as string) as Json);
+  } catch {
+    return undefined;
+  }
 }
