@@ -215,6 +215,10 @@ export const history = z
         .meta({ id: 'HistoryEntry' }),
     ),
     next: z.string().nullable().meta({ description: '`after` of the next page; null after the last page' }),
+    deletedUntil: z.string().nullable().meta({
+      description:
+        'Events up to this time may be missing, because they were deleted or erased; null if none were',
+    }),
     region,
   })
   .meta({ id: 'History', description: 'Events of the entity, newest first' });

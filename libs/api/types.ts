@@ -230,6 +230,8 @@ export interface HistoryPage extends EntityRef {
   readonly entries: readonly HistoryEntry[];
   /** `after` of the next page; `null` after the last page. */
   readonly next: string | null;
+  /** Events up to this time may be missing, because they were deleted or erased. `null` if none were. */
+  readonly deletedUntil: string | null;
 }
 
 /**

@@ -4,7 +4,6 @@ import type { RegionClient, WriteOptions } from '@atoll/client/admin';
 import type { EntityRead, EntityTypeDescription, HistoryEntry, WriteResult } from '@atoll/api/types.js';
 import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
-import { lacksEvents } from '../transfer/history-gaps.js';
 import {
   addEndpointOptions,
   chooseRegion,
@@ -129,10 +128,12 @@ export function addEntityCommands(program: Command, invocation: Invocation): voi
         output.answer(page, () => {
           showHistory(page.entries, output);
           if (page.next !== null) output.say(`next page: --after ${page.next}`);
+          else if (page.deletedUntil !== null)
+            output.say(
+              `events up to ${page.deletedUntil} may be missing: they were deleted (historyDays) or erased`,
+            );
           else if (after === undefined && page.entries.length === 0)
-            output.say('no events: the entity was never written, or its events were deleted (historyDays)');
-          else if (lacksEarlierEvents(page.entries))
-            output.say('earlier events were deleted (historyDays) or erased');
+            output.say('no events: the entity was never written, as far as this region knows');
         });
         return exitCodes.ok;
       }),
@@ -269,12 +270,6 @@ export function showWrite(written: WriteResult, output: Output): void {
   if (!changed) output.say('nothing changed: the entity had the same values before');
   output.say(`version ${version}, mutation ${mutationId}`);
   if (confirmed.length > 0) output.say(`also stored in ${confirmed.join(', ')}`);
-}
-
-/** @param entries the last page of a history */
-function lacksEarlierEvents(entries: readonly HistoryEntry[]): boolean {
-  const oldest = entries.at(-1);
-  return oldest?.state === 'applied' && lacksEvents(entries, [oldest.context]);
 }
 
 function showHistory(entries: readonly HistoryEntry[], output: Output): void {

@@ -17,7 +17,7 @@ it(
       `us=${(await servers.listen('us')).base}`,
       `eu=${(await servers.listen('eu')).base}`,
     ];
-    const erase = async (...flags: string[]) => {
+    const atoll = async (command: string, ...flags: string[]) => {
       const result = { code: -1, out: '' };
       const print = (text: string): void => void (result.out += text);
       const program = buildProgram({
@@ -25,9 +25,12 @@ it(
         signalExitCode: () => undefined,
         onExit: (code) => (result.code = code),
       });
-      await program.parseAsync(['erase', 'person', '42', ...flags, ...target], { from: 'user' });
+      await program.parseAsync([command, 'person', '42', ...flags, ...target], { from: 'user' });
       return result;
     };
+    const erase = (...flags: string[]) => atoll('erase', ...flags);
+    await atoll('change', '--set', 'name=Maria', '--region', 'us');
+    expect((await atoll('history')).out).not.toContain('deleted');
     expect((await erase('--apply')).out).toContain('give --reason');
     expect((await erase('--reason', 'ticket 17')).code).toBe(exitCodes.ok);
     expect((await erase('--status')).code).toBe(exitCodes.notConverged);
@@ -36,6 +39,8 @@ it(
     expect((await erase('--status')).out).toMatch(
       /ticket 17\n +us: applied at \S+ the events are still stored\n +eu: applied/,
     );
+    const [, erasedAt] = / at (\S+): ticket 17/.exec((await erase('--status')).out) ?? [];
+    expect((await atoll('history')).out).toContain(`events up to ${erasedAt} may be missing`);
     target.pop();
     const withoutEu = { code: exitCodes.notConverged, out: expect.stringContaining('eu: not asked') };
     expect(await erase('--status')).toEqual(withoutEu);

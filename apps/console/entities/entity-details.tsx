@@ -103,7 +103,7 @@ function Deleted({ deletion: { entry, existsIn } }: { readonly deletion: Deletio
   return (
     <p class="lead deleted">
       <strong>Deleted</strong> by {callerName(caller) || 'a client'} in {origin} on{' '}
-      <time>{new Date(time.wallMillis).toISOString().slice(0, 19).replace('T', ' at ')} UTC</time>.
+      <time>{formatMoment(time.wallMillis)}</time>.
       {existsIn.length > 0 && ` It still exists in ${formatList(existsIn)}.`}
       {note !== null && ` Note: ${shorten(note)}`}
     </p>
@@ -130,7 +130,9 @@ function describeDifference(view: EntityView, description: EntityTypeDescription
   const silent = regions.filter((region) => failures.value.has(region));
   const answering = regions.filter((region) => answers.value.has(region) && !failures.value.has(region));
   const sentences = answering.flatMap((region) => {
-    const missing = rows.value.filter(({ appliedIn }) => !appliedIn.has(region));
+    const missing = rows.value.filter(
+      ({ knownIn, appliedIn }) => knownIn.has(region) && !appliedIn.has(region),
+    );
     if (missing.length === 0) return [];
     const from = formatList(new Set(missing.map(({ entry }) => entry.origin)));
     const atLeast = view.hasOlder.value && missing.at(-1) === rows.value.at(-1) ? 'at least ' : '';
@@ -276,6 +278,7 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
   const { regions } = view;
   const entries = rows.map(({ entry }) => entry);
   const graph = drawGraph(entries, regions);
+  const deletedUntil = view.deletedUntil.value;
   return (
     <section>
       <h2>History</h2>
@@ -344,8 +347,17 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
           Older changes
         </button>
       )}
+      {deletedUntil !== undefined && (
+        <p class="note">
+          Changes up to <time>{formatMoment(deletedUntil)}</time> may be missing: they were deleted or erased.
+        </p>
+      )}
     </section>
   );
+}
+
+function formatMoment(moment: number | string): string {
+  return `${new Date(moment).toISOString().slice(0, 19).replace('T', ' at ')} UTC`;
 }
 
 /** With the date where it differs from that of the row above. */

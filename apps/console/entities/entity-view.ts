@@ -18,6 +18,8 @@ export interface RegionAnswer {
   readonly entries: readonly HistoryEntry[];
   /** `after` of the next older page; `null` if there is none. */
   readonly next: string | null;
+  /** See `HistoryPage`. */
+  readonly deletedUntil: string | null;
   readonly conflicts: readonly Conflict[];
 }
 
@@ -56,14 +58,21 @@ export class EntityView {
   readonly rows = computed(() =>
     mergeHistories(
       new Map(
-        Array.from(this.answers.value, ([region, { entries, next }]) => [
+        Array.from(this.answers.value, ([region, { entries, next, deletedUntil }]) => [
           region,
-          { entries, hasMore: next !== null },
+          { entries, hasMore: next !== null, deletedUntil },
         ]),
       ),
     ),
   );
   readonly hasOlder = computed(() => [...this.answers.value.values()].some(({ next }) => next !== null));
+  /** Up to this time, a region may have deleted events. */
+  readonly deletedUntil = computed(() =>
+    [...this.answers.value.values()]
+      .flatMap(({ deletedUntil }) => deletedUntil ?? [])
+      .toSorted()
+      .at(-1),
+  );
   /** By region. */
   private readonly responses = new NewestResponses();
   private readonly waiting = new Map<string, ReturnType<typeof setTimeout>>();
@@ -127,7 +136,7 @@ export class EntityView {
       const { conflicts } = await readConflicts(region, { ...this.entity, limit: conflictsMax });
       return () => {
         const history = withOlder(newest, this.answers.value.get(region));
-        this.setAnswer(region, { entity, ...history, conflicts });
+        this.setAnswer(region, { entity, ...history, deletedUntil: newest.deletedUntil, conflicts });
       };
     };
     await this.attempt(region, request, this.responses.request(region));

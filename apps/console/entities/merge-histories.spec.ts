@@ -52,6 +52,16 @@ describe('the history of an entity', () => {
     expect(mergeHistories(histories).map(({ entry }) => entry.dot)).toEqual([last.dot, right.dot]);
   });
 
+  it('does not take an event for missing that a region may have deleted', () => {
+    const rows = mergeHistories(
+      new Map([
+        ['us', { entries: all, hasMore: false }],
+        ['eu', { entries: [left], hasMore: false, deletedUntil: new Date(3).toISOString() }],
+      ]),
+    );
+    expect(rows.map(({ knownIn }) => knownIn.has('eu'))).toEqual([true, false, true, false]);
+  });
+
   it('forks where regions did not see each other, and joins where one had seen all', () => {
     const parents = findParents(all);
     const dotsOf = (dot: string) => parents.get(dot)?.map((one) => one.dot);

@@ -5,7 +5,7 @@ export interface HistoryRow {
   readonly entry: HistoryEntry;
   /** Regions that have applied it. */
   readonly appliedIn: ReadonlySet<string>;
-  /** Regions of which the loaded part of the history reaches this far back. Of others, nothing is known. */
+  /** Regions that list it, or have deleted no event of its age. Of others, nothing is known. */
   readonly knownIn: ReadonlySet<string>;
 }
 
@@ -15,6 +15,8 @@ export interface RegionHistory {
   readonly entries: readonly HistoryEntry[];
   /** Whether there are older ones. */
   readonly hasMore: boolean;
+  /** See `HistoryPage`. */
+  readonly deletedUntil?: string | null;
 }
 
 export const newestFirst = (a: HistoryEntry, b: HistoryEntry): number =>
@@ -32,18 +34,22 @@ export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): r
   const ends = [...histories.values()].flatMap(({ entries, hasMore }) => (hasMore ? entries.slice(-1) : []));
   const end = ends.toSorted(newestFirst)[0];
   const shown = [...byDot.values()].filter((entry) => end === undefined || newestFirst(entry, end) <= 0);
-  const knownIn = new Set(histories.keys());
-  const applied = new Map(
-    Array.from(histories, ([region, { entries }]) => [
-      region,
-      new Set(entries.filter(({ state }) => state === 'applied' || state === 'erased').map(({ dot }) => dot)),
-    ]),
-  );
-  return shown.toSorted(newestFirst).map((entry) => ({
-    entry,
-    knownIn,
-    appliedIn: new Set([...knownIn].filter((region) => applied.get(region)?.has(entry.dot))),
+  const regions = Array.from(histories, ([region, { entries, deletedUntil }]) => ({
+    region,
+    states: new Map(entries.map(({ dot, state }) => [dot, state])),
+    deletedUntilMillis: deletedUntil ? Date.parse(deletedUntil) : -Infinity,
   }));
+  return shown.toSorted(newestFirst).map((entry) => {
+    const known = regions.filter(
+      ({ states, deletedUntilMillis }) => states.has(entry.dot) || entry.time.wallMillis > deletedUntilMillis,
+    );
+    const applied = known.filter(({ states }) => ['applied', 'erased'].includes(states.get(entry.dot) ?? ''));
+    return {
+      entry,
+      knownIn: new Set(known.map(({ region }) => region)),
+      appliedIn: new Set(applied.map(({ region }) => region)),
+    };
+  });
 }
 
 /** Whether an event with this context had seen another one. */

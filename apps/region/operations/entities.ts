@@ -147,7 +147,11 @@ export function entityOperations(context: ApiContext) {
       const bytes = entries.reduce((sum, entry) => sum + entry.bytes, 0);
       const isLast = entries.length < limit && bytes < pageBytesMax;
       const next = isLast ? null : nextInRegion(region, String(entries.at(-1)?.arrival));
-      return { body: { ...ref, entries: entries.map((entry) => historyEntry(type, entry)), next, region } };
+      // After the page, so that it covers a deletion at the same time.
+      const untilMillis = await service.deletedUntilMillis(ref);
+      const deletedUntil = untilMillis === undefined ? null : new Date(untilMillis).toISOString();
+      const shown = entries.map((entry) => historyEntry(type, entry));
+      return { body: { ...ref, entries: shown, next, deletedUntil, region } };
     },
   };
 }

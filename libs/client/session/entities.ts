@@ -245,7 +245,8 @@ export class Entities<E> implements EntityApi<E> {
       },
       () => (after ? [] : [id]),
     );
-    return { entries: result.entries as HistoryPage<E>['entries'], next: result.next, ...source };
+    const { entries, next, deletedUntil } = result;
+    return { entries: entries as HistoryPage<E>['entries'], next, deletedUntil, ...source };
   }
 
   async conflicts(query: ConflictFilter<E> & PageOptions = {}): Promise<ConflictPage<E>> {

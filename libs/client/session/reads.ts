@@ -73,6 +73,8 @@ export interface HistoryEntry<E> extends Omit<api.HistoryEntry, 'changes'> {
 
 export interface HistoryPage<E> extends Page {
   readonly entries: readonly HistoryEntry<E>[];
+  /** Events up to this time may be missing, because they were deleted or erased. `null` if none were. */
+  readonly deletedUntil: string | null;
 }
 
 export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed'> {

@@ -589,6 +589,8 @@ export interface RegionService {
   changedEntities(query: ChangedQuery, options: CallOptions): Promise<ChangedPage>;
   /** Stored events of an entity, the newest first. */
   history(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]>;
+  /** Up to this time, `history` may lack events that were deleted or erased. `undefined` if it has all. */
+  deletedUntilMillis(entity: EntityRef): Promise<number | undefined>;
   /** The erasures of an entity that this region has applied. */
   erasures(entity: EntityRef): Promise<readonly ErasureStatus[]>;
   /** Conflicts, the newest first. */

@@ -9,6 +9,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import type { ArrivalPage, ConflictRow, EventLog, MutationRow, UnappliedRow } from '../ports/event-log.js';
 import type { ErasureStatus, HistoryEntry, WriteState, WriteStatus } from '../ports/service.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
+import { storedBase } from '../shard/decode-stored-state.js';
 import { removedValue } from './removed-value.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -67,6 +68,18 @@ export class EventHistory {
   private async seenByErasures(entity: EntityRef): Promise<VersionVector> {
     const erasures = await this.context.log.erasuresOf(entity);
     return erasures.reduce((seen, { event }) => union(seen, event.context), emptyVector);
+  }
+
+  /** @see RegionService.deletedUntilMillis */
+  async deletedUntilMillis(entity: EntityRef): Promise<number | undefined> {
+    const { log, userTypes } = this.context;
+    const { untilMillis } = await storedBase(log, entity, typeNamed(entity.type, userTypes));
+    const erasures = await log.erasuresOf(entity);
+    const millis = erasures.reduce(
+      (latest, { event }) => Math.max(latest, event.time.wallMillis),
+      untilMillis,
+    );
+    return millis > 0 ? millis : undefined;
   }
 
   /** @throws OperatingError unknown_type */

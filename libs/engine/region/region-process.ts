@@ -256,6 +256,10 @@ export class RegionProcess implements RegionService {
     return mapStorageErrors(() => this.components.eventHistory.ofEntity(entity, page));
   }
 
+  deletedUntilMillis(entity: EntityRef): Promise<number | undefined> {
+    return mapStorageErrors(() => this.components.eventHistory.deletedUntilMillis(entity));
+  }
+
   erasures(entity: EntityRef): Promise<readonly ErasureStatus[]> {
     return mapStorageErrors(() => this.components.eventHistory.erasures(entity));
   }

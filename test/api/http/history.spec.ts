@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
+import { deleteAppliedEvents } from '../../contracts/delete-applied-events.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
@@ -7,6 +9,7 @@ import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers
 const declaration = defineAtoll({
   entities: {
     cart: entity({ fields: { coupon: lastWriterWins(), views: counter() } }),
+    visit: entity({ fields: { views: counter() }, historyDays: 7 }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
     account: entity({
       fields: { balance: counter() },
@@ -102,4 +105,23 @@ it('shows why a change was made, in the history of each region and in the status
   }
   const { message } = await grpc.call('getWrite', { mutationId: 'noted-1' }, headers);
   expect(message).toMatchObject({ note });
+});
+
+it('says up to when a region has deleted events', async () => {
+  const url = '/v1/entities/visit/1';
+  const write = {
+    method: 'POST',
+    url: `${url}/changes`,
+    headers,
+    body: JSON.stringify(add('views')),
+  } as const;
+  const page = async () =>
+    (await sendRequest(bases.eu!, { method: 'GET', url: `${url}/history`, headers })).body;
+  await sendRequest(bases.eu!, write);
+  expect(await page()).toMatchObject({ entries: { length: 1 }, deletedUntil: null });
+  await deleteAppliedEvents(new MemoryEventLog(apiServers.databases.get('eu')!), 'visit');
+  await sendRequest(bases.eu!, write);
+  const part = { entries: { length: 1 }, deletedUntil: '1970-01-01T00:00:00.001Z' };
+  expect(await page()).toMatchObject(part);
+  expect((await grpc.call('getHistory', { type: 'visit', id: '1' }, headers)).message).toMatchObject(part);
 });
