@@ -215,6 +215,16 @@ describe('the service of the board', () => {
     await post(`${services.eu}/cards/acme:5/restore`, 'bob');
     await expectCards(6);
   });
+
+  it('does not delete a restored card when an earlier delete is repeated', async () => {
+    const [card, key] = [`${services.us}/cards/acme:2`, randomUUID()];
+    for (let attempt = 0; attempt < 2; attempt += 1)
+      expect((await post(`${card}/delete`, 'ada', {}, key)).status).toBe(201);
+    await expectCards(5);
+    await post(`${card}/restore`, 'bob');
+    await post(`${card}/delete`, 'ada', {}, key);
+    await expectCards(6);
+  });
 });
 
 describe('the board', () => {
@@ -266,6 +276,9 @@ describe('the board', () => {
       'Three customers have asked this week.\nSend them a link.',
     );
 
+    // The page has to repeat such a request: the service may have done a part of it.
+    const overloaded = { status: 429, json: { code: 'overloaded', retryable: true } };
+    await page.route('**/delete', (route) => route.fulfill(overloaded), { times: 1 });
     for (const title of [invoice, exporting]) {
       await screen.button(title).press('Enter');
       await page.setViewportSize({ width: 390, height: 800 });

@@ -9,7 +9,7 @@ export const live = connectLive<Boards>({ url: '/live', person: me.id, headers: 
 export const useLive = <T>(source: Subscribable<T>) => useSyncExternalStore(source.subscribe, source.current);
 export const newId = () => `${me.team}:${crypto.randomUUID()}`;
 
-/** Calls a route of the service, and repeats the request while its outcome is unknown. Returns the reason of a refusal. */
+/** Calls a route of the service, and repeats the request while it can still succeed. Returns the reason of a refusal. */
 export async function post(path: string, values = {}): Promise<string | undefined> {
   if (live.current().state === 'offline') return 'Adding, deleting and restoring a card need a connection.';
   await live.saved();
@@ -18,7 +18,8 @@ export async function post(path: string, values = {}): Promise<string | undefine
   for (;;) {
     const response = await fetch(path, request).catch(() => null);
     if (response?.ok) return undefined;
-    if (response && response.status <= 500) return explain(await response.json());
+    const problem = await response?.json().catch(() => ({ message: response.statusText }));
+    if (response && !(problem.retryable ?? response.status > 500)) return explain(problem);
     await new Promise((resolve) => setTimeout(resolve, 1_000));
   }
 }

@@ -16,6 +16,9 @@ const newCard = z.object({
   title: z.string(),
 });
 const oneCard = ({ team }: Person) => [{ type: 'team', id: team, field: 'cardsLeft', by: 1 }];
+// Without `ifExists`, the change would create a card again that was just erased.
+const toggle = (session: Session<Boards>, id: string, toggles: number) =>
+  session.card.change(id, { field: 'toggles', op: 'raise', value: toggles }, { ifExists: true });
 
 /** What pages cannot do by themselves: all that changes the quota, and erasing. Each request can be repeated. */
 @Controller('cards')
@@ -37,19 +40,22 @@ export class CardsController {
   }
 
   @Post(':id/delete')
-  async delete(@Param('id') id: string, @Req() { user }: SignedIn) {
+  async delete(@Param('id') id: string, @Req() { user }: SignedIn, @AtollSession() session: Session<Boards>) {
     const card = await this.read(id, user);
-    // A repeated request finds the card deleted, and finishes the same step.
-    const { session, toggle } = this.step(id, (card.toggles ?? 0) + (isDeleted(card) ? 0 : 1));
-    const { changed } = await toggle();
-    if (changed) await session.team.change(user.team, { field: 'cardsLeft', op: 'increment', by: 1 });
+    // A repeated request finds the card deleted. It sends the same change, and gets the answer of its first attempt.
+    const toggles = (card.toggles ?? 0) + (isDeleted(card) ? 0 : 1);
+    const { changed } = await toggle(session, id, toggles);
+    if (changed)
+      await this.once(id, toggles).team.change(user.team, { field: 'cardsLeft', op: 'increment', by: 1 });
   }
 
   @Post(':id/restore')
   async restore(@Param('id') id: string, @Req() { user }: SignedIn) {
     const card = await this.read(id, user);
-    const { session, toggle } = this.step(id, (card.toggles ?? 0) + 1);
-    if (isDeleted(card)) await session.take(`card ${id}`, oneCard(user), toggle);
+    if (!isDeleted(card)) return;
+    const toggles = (card.toggles ?? 0) + 1;
+    const session = this.once(id, toggles);
+    await session.take(`card ${id}`, oneCard(user), () => toggle(session, id, toggles));
   }
 
   @Post(':id/erase')
@@ -66,16 +72,10 @@ export class CardsController {
   }
 
   /**
-   * One delete or restore. Its idempotency key comes from the card, not from the person. So if two regions that are cut off both
-   * delete a card, Atoll takes that for one repeated request, and the quota gets one card back, not two.
+   * A session for one delete or restore. Its request is made of the card, not of the person. So if two regions that are cut off
+   * both delete a card, Atoll takes that for one repeated request, and the quota gets one card back, not two.
    */
-  private step(id: string, toggles: number) {
-    const session = this.atoll.session({
-      request: { key: 'toggle', person: 'service', content: [id, toggles] },
-    });
-    return {
-      session,
-      toggle: () => session.card.change(id, { field: 'toggles', op: 'raise', value: toggles }),
-    };
+  private once(id: string, toggles: number) {
+    return this.atoll.session({ request: { key: 'toggle', person: 'service', content: [id, toggles] } });
   }
 }
