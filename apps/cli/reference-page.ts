@@ -43,11 +43,15 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 | exit code | meaning |
 | --- | --- |
 | ${exitCodes.ok} | success |
-| ${exitCodes.failedCheck} | a check failed, or an unexpected error. For \`import\`: [lines were rejected](../guides/moving-in-and-out.md). For \`undo\`: [something was skipped or left](../guides/past.md#undo). For \`status\`: the regions have [forked](../operating/runbooks/atoll-fork.md), or one that serves reports a problem |
+| ${exitCodes.failedCheck} | a check failed, or an unexpected error |
 | ${exitCodes.usage} | wrong arguments |
-| ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond. For \`status\`: also if a region or one of its processes does not serve |
+| ${exitCodes.unreachable} | a region does not respond or is cut off from others, or too few regions respond |
 | ${exitCodes.refused} | refused: a precondition does not hold |
-| ${exitCodes.notConverged} | not complete yet: repeat the command later. For \`status\`: an [unfinished operation](../operating/runbooks/unfinished-operation.md) does harm, or a region still joins or starts |
+| ${exitCodes.notConverged} | not complete yet: repeat the command later |
+
+\`import\` ends with ${exitCodes.failedCheck} if [lines were rejected](../guides/moving-in-and-out.md), and \`undo\` if [something was skipped or left](../guides/past.md#undo).
+
+\`status\` ends with ${exitCodes.failedCheck} if the regions have [forked](../operating/runbooks/atoll-fork.md), or one that serves reports a problem. It ends with ${exitCodes.unreachable} also if a region or one of its processes does not serve. It ends with ${exitCodes.notConverged} if an [unfinished operation](../operating/runbooks/unfinished-operation.md) does harm, or a region still joins or starts.
 
 \`handover\`, \`region\`, \`type move\` and \`escrow\` change how the regions work together. Without \`--apply\` they only show what would change.
 

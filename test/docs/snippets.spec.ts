@@ -93,8 +93,15 @@ function errorsIn(snippets: readonly Snippet[]): readonly string[] {
   });
 }
 
+const pages = trackedFiles().filter((path) => path.endsWith('.md') && !notCompiled.test(path));
+
+it('no snippet is marked in a way that the compiler would skip', () => {
+  const isSkipped = ({ language }: CodeBlock): boolean =>
+    /^([cm]?jsx?|javascript|typescript)$/.test(language);
+  expect(pages.filter((page) => codeBlocksOf(readText(page)).some(isSkipped))).toEqual([]);
+});
+
 it('every snippet of TypeScript in the pages compiles, and a wrong one does not', () => {
-  const pages = trackedFiles().filter((path) => path.endsWith('.md') && !notCompiled.test(path));
   const snippets = pages.flatMap((page) => snippetsOf(page));
   expect(snippets.length).toBeGreaterThan(40);
   const wrong = "```ts\nawait shopper.cart.change('42', { field: 'coupon', op: 'set', value: 3 });\n```";

@@ -101,7 +101,7 @@ a CA and certificates, and [renews them](../operating/deployment.md#renew-the-ce
 
 ## The log and the audit
 
-The log has one JSON object per line, on standard error. Every \`POST\` under \`/v1/admin\`, and the corresponding gRPC call, is a dry run
+The log has one JSON object per line, on standard error. Every \`POST\` under \`/v1/admin\` except \`verify\`, and the corresponding gRPC call, is a dry run
 unless the request contains \`dryRun: false\`. These operations are logged at level \`audit\`, whatever \`ATOLL_LOG_LEVEL\` is: one line with
 the outcome \`requested\` before the operation, and one with \`done\`, \`rejected\` or \`unknown\` after it. After \`unknown\` the operation may
 still take effect. A dry run writes only the second line. A region that executes a part of the operation for another region logs the same
@@ -114,20 +114,28 @@ lines, with the role \`region\` and the name of the other region as \`caller\`.
 This page is generated from \`apps/region/config/settings.ts\`; \`vitest -u\` updates it.
 `;
 
+const names = Object.keys(settingDefinitions) as SettingName[];
+
+function rowOf(name: SettingName): string {
+  const { env, schema } = settingDefinitions[name];
+  const missing = schema.safeParse(undefined);
+  const fallback = missing.success ? formatDefault(missing.data) : 'required';
+  const asFile = 'secret' in settingDefinitions[name] ? `, \`${name}File\`` : '';
+  return `| [\`${name}\`](#${name.toLowerCase()})${asFile} | \`${env}\` | ${fallback} |`;
+}
+
+function sectionOf(name: SettingName): string {
+  const { description, example } = settingDefinitions[name];
+  return `### ${name}\n\n${description}.\n\nExample: \`${example}\`\n`;
+}
+
 /** Content of docs/reference/settings.md. */
 export function renderSettingsPage(): string {
-  const rows = (Object.keys(settingDefinitions) as SettingName[]).map((name) => {
-    const { env, example, description, schema } = settingDefinitions[name];
-    const missing = schema.safeParse(undefined);
-    const fallback = missing.success ? formatDefault(missing.data) : 'required';
-    const names = 'secret' in settingDefinitions[name] ? `\`${name}\`, \`${name}File\`` : `\`${name}\``;
-    return `| ${names} | \`${env}\` | ${description} | \`${example}\` | ${fallback} |`;
-  });
-  const head = ['| file | environment | meaning | example | default |', '| --- | --- | --- | --- | --- |'];
-  return [intro, ...head, ...rows, '', after].join('\n');
+  const table = ['| file | environment | default |', '| --- | --- | --- |', ...names.map(rowOf), ''];
+  return [intro, ...table, '## Each setting\n', ...names.map(sectionOf), after].join('\n');
 }
 
 function formatDefault(value: unknown): string {
   if (typeof value === 'string' || typeof value === 'number') return `\`${value}\``;
-  return 'none';
+  return 'not set';
 }
