@@ -1,5 +1,5 @@
 import { useEffect, useRef } from 'react';
-import { EditorView } from '@codemirror/view';
+import { EditorView, keymap } from '@codemirror/view';
 import { yCollab } from 'y-codemirror.next';
 import type { Row } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
@@ -113,6 +113,14 @@ export function CardDetails({ card: { id, value }, columns, close, send }: Props
   );
 }
 
+/** Left to the browser, Enter can insert two line breaks. */
+const enter = keymap.of([{ key: 'Enter', run: breakLine, shift: breakLine }]);
+
+function breakLine(editor: EditorView): boolean {
+  editor.dispatch(editor.state.replaceSelection('\n'), { scrollIntoView: true });
+  return true;
+}
+
 /** Several people can type at once. Until the browser has the document, as it may not offline, this shows the text of the list. */
 function Description({ id, saved }: { id: string; saved: string }) {
   const { text, isLoaded, state } = useLive(liveText(live.card(id), 'description'));
@@ -120,7 +128,7 @@ function Description({ id, saved }: { id: string; saved: string }) {
   useEffect(() => {
     if (!isLoaded) return;
     const label = EditorView.contentAttributes.of({ 'aria-label': 'Description' });
-    const extensions = [yCollab(text, null), EditorView.lineWrapping, label];
+    const extensions = [yCollab(text, null), enter, EditorView.lineWrapping, label];
     const editor = new EditorView({ doc: text.toString(), extensions, parent: parent.current! });
     return () => editor.destroy();
   }, [text, isLoaded]);
