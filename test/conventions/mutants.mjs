@@ -983,6 +983,15 @@ export const mutants = [
     test: 'conflicts are resolved by the event of the definition',
   },
   {
+    rule: '§4',
+    name: 'a checkpoint is used with an event that has not seen it',
+    file: 'libs/core/entity/checkpoint.ts',
+    find: 'events.some(hasMissed)',
+    replace: 'events.slice(0, 0).some(hasMissed)',
+    spec: 'libs/core/entity/checkpoint.spec.ts',
+    test: 'counts a lost copy of a command in the checkpoint once',
+  },
+  {
     rule: '§18',
     name: 'digests include the parts in which regions may differ',
     file: 'libs/engine/verification/entity-checks.ts',

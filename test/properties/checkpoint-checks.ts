@@ -12,7 +12,7 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import {
-  advanceCheckpoint,
+  advanceCheckpointOrBase,
   canRebuildFrom,
   decodeCheckpoint,
   emptyCheckpoint,
@@ -110,8 +110,9 @@ export function advanced(
   type: EntityType,
   log: readonly Event[],
   { from, pageSize, ...target }: CheckpointTarget & { readonly from: Checkpoint; readonly pageSize: number },
+  base = from,
 ): Checkpoint {
-  const steps = advanceCheckpoint(type, from, target, pageSize);
+  const steps = advanceCheckpointOrBase(type, { checkpoint: from, base }, target, pageSize);
   for (let step = steps.next(); ;) {
     if (step.done) return step.value;
     const { above: start, limit } = step.value;

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { advanced } from '@atoll/test/properties/checkpoint-checks.js';
 import { entityTypeOf, eventOf, vectorOf } from '@atoll/test/properties/make-event.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
+import { includes } from '../clocks/version-vector.js';
 import { emptyCheckpoint } from './checkpoint.js';
 import { entityValue } from './entity-state.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
@@ -40,3 +41,25 @@ test('ignores a stored event of an unknown field while it looks for removals', (
   const target = { current, pending: [], pageSize: 2, from: emptyCheckpoint, upTo: current.seen };
   expect(advanced(type, [...applied, quarantined], target).state.seen).toEqual(current.seen);
 });
+
+test.each(['pending', 'applied'])(
+  'counts a lost copy of a command in the checkpoint once, when it is %s',
+  (phase) => {
+    const { policy } = policyCases.counter as (typeof policyCases)[string];
+    const type = entityTypeOf({ likes: policy });
+    const like = { set: { likes: { by: 1 } }, mutation: 'retried' };
+    const [stable, lost] = [eventOf('eu:1', like), eventOf('ap:1', like)];
+    const before = {
+      current: rebuildFromLog(type, [stable]),
+      pending: [],
+      pageSize: 2,
+      upTo: vectorOf('eu:1'),
+    };
+    const from = advanced(type, [stable], { ...before, from: emptyCheckpoint });
+    const whole = rebuildFromLog(type, [stable, lost]);
+    const now = phase === 'pending' ? { pending: [lost] } : { current: whole, upTo: whole.seen };
+    const { state } = advanced(type, [stable, lost], { ...before, ...now, from }, emptyCheckpoint);
+    const above = [stable, lost].filter(({ dot }) => !includes(state.seen, dot));
+    expect(entityValue(type, rebuildFromLog(type, above, state))).toEqual({ likes: 1 });
+  },
+);

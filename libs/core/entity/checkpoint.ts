@@ -123,6 +123,28 @@ export function* advanceCheckpoint(
   return { state: yield* addRemainingEvents(advance, state, removals), known };
 }
 
+/**
+ * As `advanceCheckpoint`, but starts again from the base at an event that has not seen the checkpoint. Such an event was lost in an
+ * unnoticed restore, and has returned (PROTOCOL §4). It may be a copy of a command in the checkpoint, or remove a part of it.
+ */
+export function* advanceCheckpointOrBase(
+  type: EntityType,
+  { checkpoint, base }: { readonly checkpoint: Checkpoint; readonly base: Checkpoint },
+  target: CheckpointTarget,
+  pageSize: number,
+): Reading<Checkpoint> {
+  const known = lastOf(target.pending, target.current.seen);
+  const hasMissed = ({ dot, context }: Event): boolean =>
+    includes(known, dot) && !includes(checkpoint.known, dot) && !covers(context, checkpoint.state.seen);
+  const steps = advanceCheckpoint(type, checkpoint, target, pageSize);
+  for (let events = target.pending; checkpoint === base || !events.some(hasMissed);) {
+    const step = steps.next(events);
+    if (step.done) return step.value;
+    events = yield step.value;
+  }
+  return yield* advanceCheckpoint(type, base, target, pageSize);
+}
+
 function* addSeenEvents(
   advance: Advance,
   from: EntityState,

@@ -11,7 +11,7 @@ import {
 import { isShortEvent, withoutLongValues } from '@atoll/core/conflicts/long-values.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import {
-  advanceCheckpoint,
+  advanceCheckpointOrBase,
   emptyCheckpoint,
   encodeCheckpoint,
   type Checkpoint,
@@ -353,8 +353,8 @@ export class EntityCheckpoints implements Checkpoints {
     );
     const logged = { type, entity, shard, present: target.current, deadlineMillis: Infinity };
     return fromBase(this.context, logged, async (base) => {
-      const from = await storedCheckpoint(this.context, logged, base);
-      const steps = advanceCheckpoint(type, from, target, pageSize);
+      const checkpoint = await storedCheckpoint(this.context, logged, base);
+      const steps = advanceCheckpointOrBase(type, { checkpoint, base }, target, pageSize);
       for (let step = steps.next(); !this.checks.isStopping;) {
         if (step.done) return { type, checkpoint: step.value };
         const events = await eventsOf(this.context, logged)(step.value.above, step.value.limit);

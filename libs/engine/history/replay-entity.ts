@@ -5,7 +5,11 @@ import {
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { advanceCheckpoint, discardsSomething, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
+import {
+  advanceCheckpointOrBase,
+  discardsSomething,
+  type Checkpoint,
+} from '@atoll/core/entity/checkpoint.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -70,7 +74,7 @@ export function replayEntity(
       2 * context.limits.checkpointEvents,
     );
     const stored = usesCheckpoint ? await storedCheckpoint(context, logged, base) : base;
-    const from = covers(upTo, stored.known) ? stored : base;
+    const from = { checkpoint: covers(upTo, stored.known) ? stored : base, base };
     const state = await inSteps(context, logged, { from, upTo, read, pageSize });
     return state ?? atOnce(context, logged, read, base);
   };
@@ -98,13 +102,18 @@ async function inSteps(
     upTo,
     read,
     pageSize,
-  }: { from: Checkpoint; upTo: VersionVector; read: ReadEvents; pageSize: number },
+  }: {
+    from: Record<'checkpoint' | 'base', Checkpoint>;
+    upTo: VersionVector;
+    read: ReadEvents;
+    pageSize: number;
+  },
 ): Promise<EntityState | undefined> {
   const copies = new Map(
     [...present.copies].map(([key, dots]) => [key, dots.filter((dot) => includes(upTo, dot))]),
   );
   const current = { ...emptyEntity, seen: upTo, copies, ...(present.erased && { erased: present.erased }) };
-  const steps = advanceCheckpoint(type, from, { upTo, current, pending: [] }, pageSize);
+  const steps = advanceCheckpointOrBase(type, from, { upTo, current, pending: [] }, pageSize);
   let last = emptyVector;
   let step = steps.next();
   while (!step.done) {
