@@ -33,6 +33,9 @@ export class Operator {
   private isEndingFork = false;
   /** The only region that may get the rival release. */
   private readonly rivalRegion: string;
+  /** The first region that disputes the rival release. */
+  private firstOpponent: string | undefined;
+  private readonly removed = new Set<string | undefined>();
 
   constructor(
     private readonly world: SimWorld,
@@ -120,6 +123,7 @@ export class Operator {
     const { world, rivalRegion } = this;
     const reconnect = world.links.separate(rivalRegion, random.chance(0.7) ? world.others(rivalRegion) : []);
     const other = region === rivalRegion ? random.pick(world.others(region)) : region;
+    this.firstOpponent ??= other;
     await Promise.all([world.deploy(rivalRegion, 'rival'), world.deploy(other, 'second')]);
     await world.pause(random.between(1_000, 4_000));
     reconnect();
@@ -140,9 +144,10 @@ export class Operator {
       const differences = second ? findDifferences(stored, describeType(second)) : [];
       return differences.some(({ field }) => hasFinalField(stored, field));
     };
+    // Regions do not wait for a removed one, which may be the only one that declares another policy.
+    const wasUndisputed = this.swarm.has('lateDisputes') || this.removed.has(this.firstOpponent);
     const isFinal =
-      this.swarm.has('lateDisputes') &&
-      this.world.databases.some(({ types }) => [...types.values()].some(hasFinalRival));
+      wasUndisputed && this.world.databases.some(({ types }) => [...types.values()].some(hasFinalRival));
     return isFinal ? 'rival' : 'second';
   }
 
@@ -320,6 +325,7 @@ export class Operator {
   }
 
   private remove(region: string, from: string): Promise<unknown> {
+    this.removed.add(region);
     return this.run(from, `region remove ${region}`, ({ process }) =>
       process.removeRegion(region, true, waitMillis),
     );
