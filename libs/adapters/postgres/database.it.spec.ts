@@ -31,7 +31,6 @@ import {
 import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { eventOf } from '@atoll/test/properties/make-event.js';
-import { declareTypes } from './declared-types.js';
 import { DatabaseRefused } from './failures.js';
 import { migrate } from './migrate.js';
 import { migrations } from './migrations.js';
@@ -439,7 +438,7 @@ describe('SQL views', () => {
     ).toEqual([{ id: '3' }]);
   });
 
-  describe('after a release that adds fields and changes a default', () => {
+  test('show what reads show after a release that adds fields and changes a default', async () => {
     const before = cartType({
       priority: lastWriterWins(z.string(), { default: 'normal' }),
       note: multiValue(),
@@ -460,40 +459,18 @@ describe('SQL views', () => {
       [set('us:1', 'note', null)],
       [set('us:1', 'note', 'a'), set('eu:1', 'note', null)],
     ].map((events) => rebuildFromLog(before, events));
-    const rowsWith = (valueOf: typeof storedValue) =>
-      states.map((state, id) => ({
-        ...entityRow(cart(`${id}`)),
-        state: value(encodeEntity(before, state)),
-        value: value(valueOf(before, state)),
-      }));
+    const entities = states.map((state, id) => ({
+      ...entityRow(cart(`${id}`)),
+      state: value(encodeEntity(before, state)),
+      value: value(storedValue(before, state)),
+    }));
+    const log = await open();
+    await (await Writer.of(log)).write({ entities });
 
-    async function expectValuesOfReads(log: PostgresEventLog): Promise<void> {
-      await log.createTypeViews([viewedType(now)]);
-      const { rows } = await sql.query('select * from atoll_data.cart order by id');
-      expect(rows.map((row) => row.value)).toEqual(states.map((state) => entityValue(now, state)));
-      expect(rows[0]).toMatchObject({ priority: `low'); --\\`, archived: false, units: '2', tags: [] });
-    }
-
-    test('show what reads show', async () => {
-      const log = await open();
-      await (await Writer.of(log)).write({ entities: rowsWith(storedValue) });
-      await expectValuesOfReads(log);
-    });
-
-    test('show what reads show for values that an earlier build stored with their defaults', async () => {
-      await sql.query('begin');
-      await migrate(sql, migrations.slice(0, 5));
-      await declareTypes(sql, new Map([['cart', before]]));
-      const damaged = { ...entityRow(cart('damaged')), state: '{' };
-      for (const row of [...rowsWith(entityValue), damaged]) {
-        const insert = `insert into atoll.entity values (0, 'cart', $1, $2, $3)`;
-        await sql.query(insert, [row.entity.id, Buffer.from(row.state), Buffer.from(row.value ?? '')]);
-      }
-      await sql.query('commit');
-      const log = await open();
-      await sql.query(`delete from atoll.entity where id = 'damaged'`);
-      await expectValuesOfReads(log);
-    });
+    await log.createTypeViews([viewedType(now)]);
+    const { rows } = await sql.query('select * from atoll_data.cart order by id');
+    expect(rows.map((row) => row.value)).toEqual(states.map((state) => entityValue(now, state)));
+    expect(rows[0]).toMatchObject({ priority: `low'); --\\`, archived: false, units: '2', tags: [] });
   });
 
   test('show U+FFFD for U+0000 and lone surrogates, and null for NaN, which a custom policy can return', async () => {

@@ -1,0 +1,431 @@
+/**
+ * The database schema of a region: all tables, functions and views in `atoll`, by subject. It is the first migration.
+ *
+ * Storage rules:
+ * - Fixed-width columns come first and the widest before the others, so that rows have no padding.
+ * - Tables whose rows change with every batch have a low `fillfactor`. Updates then find room on the same heap page and
+ *   change no index (heap-only tuples). Their vacuum starts after a fixed number of dead rows.
+ * - Rows refer to actors by a `smallint`, see `Actors`.
+ * - Strings that are keys use the collation "C": byte order, the same on every server.
+ *
+ * A process adds the views and triggers for the declared entity types when it starts: see the folders `views` and `indexes`.
+ */
+
+/** The identity of the region, its processes, and the owners of its shards. */
+const region = `
+-- The region that owns this database. One row, written when the database is created.
+create table atoll.region_identity (
+  singleton boolean primary key default true check (singleton),
+  system text not null default 'default',
+  region text not null,
+  actor text not null,
+  shards smallint not null,
+  created_at timestamptz not null default clock_timestamp(),
+  -- True once all other regions have confirmed that this database replaces no earlier one.
+  is_confirmed boolean not null default false,
+  -- The remaining columns detect a database that has lost commits (PROTOCOL §9).
+  system_identifier bigint not null,
+  timeline integer not null,
+  -- Differs in a clone on the same server.
+  database_oid oid,
+  -- The start time of the database server at the last check.
+  server_started_at timestamptz,
+  -- Counts the renewals of leases.
+  renewals bigint not null default 0,
+  -- Why the region cannot continue with this database.
+  loss text
+);
+
+-- The actors of all regions, with the numbers by which other tables refer to them.
+create table atoll.actor (
+  id smallint primary key generated always as identity,
+  name text collate "C" not null unique
+);
+
+-- The processes of this region. address is for peer processes, and client_address for clients that route by shard.
+create table atoll.process (
+  last_seen timestamptz not null,
+  id text collate "C" primary key,
+  address text not null,
+  client_address text
+);
+
+-- Secrets of 32 random bytes, by which the processes of the region authenticate each other.
+create table atoll.process_secret (
+  id integer primary key generated always as identity,
+  created_at timestamptz not null default clock_timestamp(),
+  secret bytea not null default sha256((gen_random_uuid()::text || gen_random_uuid()::text)::bytea)
+);
+insert into atoll.process_secret default values;
+
+-- Lease and fence of each shard. Every commit compares and advances owner_epoch, batch and last_seq (PROTOCOL §1).
+create table atoll.shard_owner (
+  shard smallint primary key,
+  owner text not null default '',
+  owner_address text not null default '',
+  owner_epoch bigint not null default 0,
+  lease_until timestamptz not null default '-infinity',
+  batch bigint not null default 0,
+  last_seq bigint not null default 0,
+  promised_epoch text not null default '',
+  hybrid_floor_millis bigint not null default 0,
+  -- Replaced and removed actors (PROTOCOL §9). Null in a shard in which there are none.
+  actors json
+) with (fillfactor = 10, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+
+-- One description per entity type, with all fields that any release of any region has declared (PROTOCOL §12).
+create table atoll.known_type (
+  changed_at timestamptz not null default clock_timestamp(),
+  type text collate "C" primary key,
+  description json not null
+);
+
+-- Single values that all processes of the region share.
+create table atoll.setting (
+  name text primary key,
+  value text not null
+);
+
+-- The size of all tables, about once an hour, for the growth in the status.
+create table atoll.database_size (
+  measured_at timestamptz primary key default clock_timestamp(),
+  bytes bigint not null
+);
+`;
+
+/** The event log, and how far it is stored, applied and published (PROTOCOL §3). */
+const eventLog = `
+-- The events of all regions. A stream is the events of one actor in one shard, numbered by seq.
+create table atoll.event (
+  seq bigint not null,
+  arrival bigint not null,
+  stored_at timestamptz not null default now(),
+  shard smallint not null,
+  actor smallint not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  hash bytea not null,
+  bytes bytea not null,
+  -- Proves the origin of the stream up to this event (PROTOCOL §3). Only the last event of a received record has it.
+  proof bytea not null,
+  primary key (shard, actor, seq)
+);
+create index event_entity on atoll.event (hashtextextended(entity_type || E'\\n' || entity_id, 0), actor, seq);
+
+-- Per stream: the last event that is stored, with its hash, and the last that is applied.
+create table atoll.cursor (
+  stored bigint not null,
+  applied bigint not null,
+  shard smallint not null,
+  actor smallint not null,
+  hash bytea not null,
+  primary key (shard, actor)
+) with (fillfactor = 10, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+
+-- Events that are stored and not applied: pending ones wait for another event, quarantined ones need an operator.
+-- waits_for_shard is set when the other event belongs to another shard.
+create table atoll.unapplied_event (
+  seq bigint not null,
+  waits_for_seq bigint,
+  shard smallint not null,
+  actor smallint not null,
+  waits_for_actor smallint,
+  waits_for_shard smallint,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  state text not null check (state in ('pending', 'quarantined')),
+  reason text,
+  primary key (shard, actor, seq)
+);
+create index unapplied_event_entity on atoll.unapplied_event (entity_type, entity_id);
+create index unapplied_event_pending on atoll.unapplied_event (shard, actor, seq) where state = 'pending';
+
+-- Strong events that a new leader excluded. They never become part of a state (PROTOCOL §8).
+create table atoll.discarded_event (
+  seq bigint not null,
+  discarded_at timestamptz not null default now(),
+  shard smallint not null,
+  actor smallint not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  epoch text not null,
+  mutation_id text collate "C" not null,
+  primary key (shard, actor, seq)
+);
+create index discarded_event_mutation on atoll.discarded_event (mutation_id);
+
+-- Recent mutation ids, to recognize retried commands (PROTOCOL §5). The index on created_millis is a B-tree: a BRIN
+-- index needs bitmap scans, which the sessions disable, and reused heap pages hold rows of all ages.
+create table atoll.mutation (
+  seq bigint not null,
+  created_millis bigint not null,
+  group_index integer not null,
+  shard smallint not null,
+  actor smallint not null,
+  id text collate "C" not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  digest text not null,
+  -- Name of the access token, or empty.
+  caller text collate "C" not null,
+  primary key (id, group_index, actor, caller)
+);
+create index mutation_created on atoll.mutation (created_millis);
+
+-- Per shard and Kafka cluster: the last event of this region that is known to be published there.
+create table atoll.published_offset (
+  seq bigint not null,
+  shard smallint not null,
+  cluster text collate "C" not null,
+  primary key (shard, cluster)
+) with (fillfactor = 20);
+
+-- For readers of the SQL views: the shard has applied every event that any region had stored before fresh_at.
+create table atoll.freshness (
+  fresh_at timestamptz not null,
+  shard smallint primary key
+) with (fillfactor = 10);
+`;
+
+/** The results of applying the events (PROTOCOL §4). */
+const entities = `
+-- state is for merging, and value for reading. value is null while the entity does not exist.
+create table atoll.entity (
+  shard smallint not null,
+  type text collate "C" not null,
+  id text collate "C" not null,
+  state bytea not null,
+  value bytea,
+  primary key (type, id)
+) with (fillfactor = 70);
+
+-- resolved_actor and resolved_seq are null while a place of the conflict is unresolved. resolutions has every place.
+create table atoll.conflict (
+  low_seq bigint not null,
+  high_seq bigint not null,
+  resolved_seq bigint,
+  detected_millis bigint not null,
+  shard smallint not null,
+  low_actor smallint not null,
+  high_actor smallint not null,
+  resolved_actor smallint,
+  id text collate "C" primary key,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  field text not null,
+  policy text not null,
+  low_change json not null,
+  high_change json not null,
+  resolutions json not null
+);
+create index conflict_detected on atoll.conflict (detected_millis, id);
+create index conflict_detected_open on atoll.conflict (detected_millis, id) where resolved_seq is null;
+create index conflict_entity on atoll.conflict (entity_type, entity_id, detected_millis, id);
+-- Counts and lists the open conflicts of a field. It includes the id of the entity, so that a count reads no rows.
+create index conflict_field_open on atoll.conflict (entity_type, field, detected_millis, id) include (entity_id)
+  where resolved_seq is null;
+
+-- States of entities with a long history after their oldest events. They only save reads: the table can be emptied at
+-- any time.
+create table atoll.checkpoint (
+  events bigint not null,
+  shard smallint not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  state bytea not null,
+  primary key (entity_type, entity_id)
+);
+`;
+
+/** Secondary indexes: see ADR 0031, and the folder `indexes`. Only SQL computes keys, and a change of their form needs a migration. */
+const indexes = `
+create table atoll.entity_index (
+  declared_at timestamptz not null default clock_timestamp(),
+  done bigint not null default 0,
+  -- Null until the build begins.
+  total bigint,
+  id integer primary key generated always as identity,
+  type text collate "C" not null,
+  -- Of the definition. Null while the entries are deleted.
+  hash text collate "C" unique,
+  definition text not null,
+  -- The last id that the build has passed. Null when the index is ready.
+  built_to text collate "C" default ''
+) with (fillfactor = 20);
+
+-- key is group_key and then sort_key.
+create table atoll.index_entry (
+  key bytea not null,
+  id text collate "C" not null,
+  primary key (key, id)
+);
+
+-- For atoll_data.ids.
+create table atoll.index_name (
+  type text collate "C" not null,
+  name text collate "C" not null,
+  view text not null,
+  by_fields text[] not null,
+  hash text collate "C" not null,
+  primary key (type, name)
+);
+
+-- 20 bytes, whatever the size of the values.
+create function atoll.group_key(index integer, by_keys jsonb) returns bytea language sql stable parallel safe
+return int4send(index) || substr(sha256(convert_to(by_keys::text, 'UTF8')), 1, 16);
+
+-- The rank of the JSON type, and then bytes that sort like the values. The second byte is never 255.
+create function atoll.sort_key(key jsonb) returns bytea language plpgsql stable strict parallel safe as $$
+begin
+  case jsonb_typeof(key)
+    when 'string' then return decode('03', 'hex') || substr(convert_to(key #>> '{}', 'UTF8'), 1, 256);
+    when 'number' then
+      if key::float8 >= 0 then return decode('0201', 'hex') || float8send(key::float8); end if;
+      return decode('0200', 'hex') || int8send(~ ('x' || encode(float8send(- key::float8), 'hex'))::bit(64)::int8);
+    when 'boolean' then return int2send((256 + key::boolean::int)::int2);
+    when 'null' then return decode('00', 'hex');
+    else return decode('04', 'hex');
+  end case;
+end $$;
+`;
+
+/** Compaction and erasure: see PROTOCOL §16 and §17, and the folder `retention`. */
+const retention = `
+-- States of entities after their compacted events. Unlike checkpoints, they cannot be computed again.
+create table atoll.base (
+  events bigint not null,
+  shard smallint not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  state bytea not null,
+  primary key (entity_type, entity_id)
+) with (fillfactor = 70);
+
+-- Per stream and type: the last event that compaction may delete.
+create table atoll.last_deleted (
+  seq bigint not null,
+  until_millis bigint not null,
+  shard smallint not null,
+  actor smallint not null,
+  entity_type text collate "C" not null,
+  primary key (shard, actor, entity_type)
+) with (fillfactor = 20);
+
+-- The stored cursors of each shard, once an hour. The age of an event is the number of watermarks that cover it.
+create table atoll.mark (
+  number bigint not null,
+  created_millis bigint not null,
+  shard smallint not null,
+  cursors json not null,
+  primary key (shard, number)
+);
+
+-- The events that compaction has passed. The table can be emptied at any time.
+create table atoll.retention_progress (
+  shard smallint not null,
+  entity_type text collate "C" not null,
+  cursors json not null,
+  primary key (shard, entity_type)
+) with (fillfactor = 20);
+
+-- The audit entries of erasures. completed_at is null while the erased events are stored.
+create table atoll.erasure (
+  seq bigint not null,
+  applied_at timestamptz not null default now(),
+  completed_at timestamptz,
+  shard smallint not null,
+  actor text collate "C" not null,
+  entity_type text collate "C" not null,
+  entity_id text collate "C" not null,
+  event bytea not null,
+  primary key (shard, actor, seq)
+);
+create index erasure_entity on atoll.erasure (entity_type, entity_id);
+create index erasure_open on atoll.erasure (shard, actor, seq) where completed_at is null;
+`;
+
+/** Filling an empty database from another region's: see ADR 0046, and the folder `copy`. */
+const bootstrap = `
+-- One row while this database bootstraps.
+create table atoll.copy_progress (
+  steps integer not null default 0,
+  singleton boolean primary key default true check (singleton),
+  progress json not null
+);
+
+-- Rows that the last step of the bootstrap stores.
+create table atoll.copy_page (
+  step integer primary key,
+  table_name text not null,
+  rows text not null
+);
+
+-- The snapshots of this database from which other regions bootstrap.
+create table atoll.copy_snapshot (
+  read_at timestamptz not null default clock_timestamp(),
+  region text collate "C" primary key,
+  id text not null
+);
+`;
+
+/**
+ * Parses a stored value. `jsonb` refuses U+0000 and lone surrogates, which a custom policy can return, so they become U+FFFD.
+ * Canonical JSON escapes no other surrogates. The body is bound now: a reader cannot redirect it with a `search_path`.
+ */
+const parseValue = String.raw`
+create function atoll.parse_value(value bytea) returns jsonb language sql stable parallel safe
+return case when position(E'\\\\u'::bytea in value) = 0 then convert_from(value, 'UTF8')
+  else regexp_replace(replace(convert_from(value, 'UTF8'), E'\\\\', E'\\u005c'), E'\\\\u(0000|d[89a-f]..)', convert_from(E'\\xefbfbd', 'UTF8'), 'g')
+  end::jsonb;
+grant execute on function atoll.parse_value to public;
+`;
+
+/** Read-only views for users and SQL tools. */
+const views = `
+create function atoll.reject_write() returns trigger language plpgsql as $$
+begin
+  raise exception '%.% is read-only: write through the API of Atoll', tg_table_schema, tg_table_name
+    using errcode = 'object_not_in_prerequisite_state';
+end $$;
+
+-- Without erased events.
+create view atoll.event_view as
+  select event.shard, actor.name as actor, event.seq, event.entity_type, event.entity_id,
+         encode(event.hash, 'hex') as hash, event.stored_at, convert_from(event.bytes, 'UTF8')::json as event
+  from atoll.event join atoll.actor on actor.id = event.actor
+  where not exists (
+    select from atoll.erasure
+    where erasure.entity_type = event.entity_type and erasure.entity_id = event.entity_id
+      and atoll.parse_value(event.bytes) ->> 'kind' is distinct from 'erase'
+      and coalesce(atoll.parse_value(event.bytes) -> 'context' -> erasure.actor, '0') < to_jsonb(erasure.seq));
+
+create view atoll.entity_view as
+  select entity.type, entity.id, entity.shard, convert_from(entity.state, 'UTF8')::json as state,
+         convert_from(entity.value, 'UTF8')::json as value
+  from atoll.entity;
+
+create view atoll.unapplied_event_view as
+  select unapplied.state, unapplied.reason, unapplied.entity_type, unapplied.entity_id, unapplied.shard,
+         actor.name as actor, unapplied.seq, unapplied.waits_for_shard, waits_for.name as waits_for_actor,
+         unapplied.waits_for_seq
+  from atoll.unapplied_event unapplied join atoll.actor on actor.id = unapplied.actor
+       left join atoll.actor waits_for on waits_for.id = unapplied.waits_for_actor;
+
+create trigger read_only instead of insert or update or delete on atoll.event_view
+  for each row execute function atoll.reject_write();
+create trigger read_only instead of insert or update or delete on atoll.entity_view
+  for each row execute function atoll.reject_write();
+create trigger read_only instead of insert or update or delete on atoll.unapplied_event_view
+  for each row execute function atoll.reject_write();
+`;
+
+export const databaseSchema = [
+  region,
+  eventLog,
+  entities,
+  indexes,
+  retention,
+  bootstrap,
+  parseValue,
+  views,
+].join('');
