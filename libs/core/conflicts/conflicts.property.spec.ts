@@ -9,9 +9,10 @@ import {
   conflictsByDefinition,
 } from '@atoll/test/properties/entity-definition.js';
 import { operationsOnFewFields, allPoliciesType } from '@atoll/test/properties/policy-definitions.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { findAllConflicts, conflictKeyText } from './conflicts.js';
 
-const runs = 1_500;
+const runs = propertyRuns(1_500);
 const shard = 0;
 
 for (const onDelete of ['update-wins', 'delete-wins'] as const) {
@@ -68,7 +69,7 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
           }
         }
       }),
-      { numRuns: 1_000 },
+      { numRuns: propertyRuns(1_000) },
     );
   });
 }

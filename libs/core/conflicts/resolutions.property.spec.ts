@@ -11,10 +11,11 @@ import {
 } from '@atoll/test/properties/entity-histories.js';
 import { allPoliciesType, operationsOnFewFields } from '@atoll/test/properties/policy-definitions.js';
 import { emptyReplica, IncrementalResolutions, receive } from '@atoll/test/properties/replica.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import type { Event } from '../events/event.js';
 import { conflictKeyText } from './conflicts.js';
 
-const runs = 1_000;
+const runs = propertyRuns(1_000);
 
 for (const onDelete of ['update-wins', 'delete-wins'] as const) {
   const type = allPoliciesType(onDelete);

@@ -17,6 +17,7 @@ import {
   storedBytes,
   type Replica,
 } from '@atoll/test/properties/replica.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { includes } from '../clocks/version-vector.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import { entityValue } from '../entity/entity-state.js';
@@ -24,7 +25,7 @@ import type { EntityType } from '../entity/entity-type.js';
 import type { Event } from '../events/event.js';
 import type { AnyPolicy } from './policy.js';
 
-const runs = 1_000;
+const runs = propertyRuns(1_000);
 
 /** Relative frequency of the steps in a history. */
 const weights = { change: 9, delete: 1, retry: 3, receive: 8 };

@@ -13,10 +13,11 @@ import {
   operationsOnFewFields,
   allPoliciesType,
 } from '@atoll/test/properties/policy-definitions.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { entityValue } from './entity-state.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 
-const runs = 1_500;
+const runs = propertyRuns(1_500);
 const type = allPoliciesType('update-wins');
 const histories = operationsOnFewFields
   .chain((operation) => historySteps(operation, { change: 8, delete: 0, retry: 0, receive: 6 }))
@@ -71,6 +72,6 @@ test('applying does not mutate the state or the events', () => {
       rebuildFromLog(type, events);
       expect(events).toEqual(untouched);
     }),
-    { numRuns: 1_000 },
+    { numRuns: propertyRuns(1_000) },
   );
 });

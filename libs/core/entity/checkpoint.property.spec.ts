@@ -11,6 +11,7 @@ import {
 import { checkCheckpoints, noCheckpointCounts } from '@atoll/test/properties/checkpoint-checks.js';
 import { historySteps, type HistoryStep, playHistory } from '@atoll/test/properties/entity-histories.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { boundedCounter } from '../crdt/escrow/bounded-counter.js';
 import { text } from '../crdt/policies.js';
 import type { AnyPolicy, Operation } from '../crdt/policy.js';
@@ -19,7 +20,7 @@ import type { Event } from '../events/event.js';
 import { encodeEntity, entityValue, type EntityState } from './entity-state.js';
 import type { DeleteRule, EntityType } from './entity-type.js';
 
-const runs = 400;
+const runs = propertyRuns(400);
 
 /** Every region receives everything: what follows has seen all that came before. */
 const exchange: readonly HistoryStep[] = [0, 1, 2, 3, 0, 1, 2].map((from) => ({

@@ -13,9 +13,10 @@ import {
   operationsOnFewFields,
   allPoliciesType,
 } from '@atoll/test/properties/policy-definitions.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { entityValue } from './entity-state.js';
 
-const runs = 1_500;
+const runs = propertyRuns(1_500);
 
 for (const onDelete of ['update-wins', 'delete-wins'] as const) {
   const type = allPoliciesType(onDelete);

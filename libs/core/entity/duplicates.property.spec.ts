@@ -23,10 +23,11 @@ import {
   operationsOnFewFields,
   allPoliciesType,
 } from '@atoll/test/properties/policy-definitions.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { groupIntoCommands } from '../crdt/duplicates.js';
 import { entityValue } from './entity-state.js';
 
-const runs = 1_500;
+const runs = propertyRuns(1_500);
 
 for (const onDelete of ['update-wins', 'delete-wins'] as const) {
   const type = allPoliciesType(onDelete);
@@ -87,6 +88,6 @@ test('happenedBefore is a strict order, and groupIntoCommands returns a command 
           if (hadSeen(earlier, later)) expect(hadSeenThrough(acts, later, earlier)).toBe(true);
       });
     }),
-    { numRuns: 1_000 },
+    { numRuns: propertyRuns(1_000) },
   );
 });

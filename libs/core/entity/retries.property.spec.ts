@@ -7,6 +7,7 @@ import {
   type HistoryStep,
 } from '@atoll/test/properties/entity-histories.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
 import { covers, emptyVector, includes, union, type VersionVector } from '../clocks/version-vector.js';
 import { custom, text } from '../crdt/policies.js';
@@ -15,6 +16,8 @@ import type { Event } from '../events/event.js';
 import { entityValue } from './entity-state.js';
 import type { EntityType } from './entity-type.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
+
+const runs = propertyRuns(500);
 
 const weights = { change: 8, delete: 1, retry: 8, receive: 6 };
 
@@ -95,9 +98,9 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
             expect(entityValue(type, rebuildFromLog(type, [...known, copy]))).toEqual(before);
           }
         }),
-        { numRuns: 500 },
+        { numRuns: runs },
       );
-      expect(found, 'retries are common').toBeGreaterThan(50);
+      expect(found, 'retries are common').toBeGreaterThan(runs / 10);
     },
   );
 });

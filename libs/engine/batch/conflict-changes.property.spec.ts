@@ -25,6 +25,7 @@ import {
   sampleEntity,
 } from '@atoll/test/properties/entity-histories.js';
 import { allPoliciesType, operationsOnFewFields } from '@atoll/test/properties/policy-definitions.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import {
   applyPrepared,
   eventsToCompare,
@@ -34,7 +35,7 @@ import {
   type HistoryRequest,
 } from './conflict-changes.js';
 
-const runs = 2_000;
+const runs = propertyRuns(2_000);
 
 /** The log and the conflicts of one entity in one region. */
 class Region {

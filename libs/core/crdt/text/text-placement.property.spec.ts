@@ -11,6 +11,7 @@ import {
   storedBytes,
   type Replica,
 } from '@atoll/test/properties/replica.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { decodeBase64, encodeBase64 } from '../../encoding/base64.js';
 import type { Json } from '../../encoding/json.js';
 import { decideChange } from '../../entity/decide-change.js';
@@ -18,6 +19,8 @@ import { entityValue } from '../../entity/entity-state.js';
 import type { Event } from '../../events/event.js';
 import { text } from '../policies.js';
 import type { TextChange, TextState } from './text-state.js';
+
+const runs = propertyRuns(1_000);
 
 /** A run of characters with arbitrary origins: each number selects one of the region's characters, modulo their count. */
 interface Run {
@@ -253,9 +256,9 @@ test('INV-4: exactly the updates with misplaced items are rejected, and accepted
       met.accepted += accepted;
       met.rejected += rejected;
     }),
-    { numRuns: 1_000 },
+    { numRuns: runs },
   );
-  expect(Math.min(met.accepted, met.rejected), JSON.stringify(met)).toBeGreaterThan(2_000);
+  expect(Math.min(met.accepted, met.rejected), JSON.stringify(met)).toBeGreaterThan(2 * runs);
 });
 
 test('INV-4: updates that a faulty region accepted converge in any order', () => {
@@ -266,9 +269,9 @@ test('INV-4: updates that a faulty region accepted converge in any order', () =>
       expectConvergence(result.events, seed);
       forged += result.forged;
     }),
-    { numRuns: 400 },
+    { numRuns: 0.4 * runs },
   );
-  expect(forged).toBeGreaterThan(400);
+  expect(forged).toBeGreaterThan(0.4 * runs);
 });
 
 const pair = { client: fc.nat(2), other: fc.nat(2) };
@@ -316,9 +319,9 @@ test('updates of honest yjs clients are always accepted, however stale their doc
       const shown = entityValue(type, region.state)?.body;
       for (const doc of clients) expect(doc.getText('text').toJSON()).toBe(shown);
     }),
-    { numRuns: 1_000 },
+    { numRuns: runs },
   );
-  expect(sent).toBeGreaterThan(5_000);
+  expect(sent).toBeGreaterThan(5 * runs);
 });
 
 function openedBy(clientID: number): Doc {

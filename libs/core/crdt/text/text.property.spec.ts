@@ -16,6 +16,7 @@ import {
 } from '@atoll/test/properties/entity-histories.js';
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
 import { playTextSteps, textSteps, type TextStep } from '@atoll/test/properties/text-histories.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { compareTimes } from '../../clocks/hybrid-timestamp.js';
 import { includes } from '../../clocks/version-vector.js';
 import { entityValue } from '../../entity/entity-state.js';
@@ -25,6 +26,8 @@ import { addWinsMap, text } from '../policies.js';
 import { idsFrom, noIds, unionOfIds, withoutIds, type IdRange, type IdRanges } from './id-ranges.js';
 import type { TextChange } from './text-state.js';
 import { deletionOf, withoutDeletions, type ItemId } from './text-update.js';
+
+const runs = propertyRuns(1_000);
 
 const rules: readonly DeleteRule[] = ['update-wins', 'delete-wins'];
 
@@ -159,9 +162,9 @@ for (const rule of rules) {
         if (events.some(({ kind }) => kind === 'delete')) met.deletes += 1;
         if (events.filter(({ context }) => context.size === 0).length > 1) met.beginnings += 1;
       }),
-      { numRuns: 1_000 },
+      { numRuns: runs },
     );
-    expect(Math.min(met.copies, met.beginnings, met.deletes), JSON.stringify(met)).toBeGreaterThan(100);
+    expect(Math.min(met.copies, met.beginnings, met.deletes), JSON.stringify(met)).toBeGreaterThan(runs / 10);
   });
 }
 
@@ -207,14 +210,14 @@ test('INV-4: documents converge when clients use the same id in several regions 
       if (replica.rebuilds > 0) forked += 1;
     }),
     {
-      numRuns: 1_000,
+      numRuns: runs,
       examples: [
         [editBesideForkedItem, 0],
         [forkedSurrogatePair, 0],
       ],
     },
   );
-  expect(forked, 'forks are common').toBeGreaterThan(50);
+  expect(forked, 'forks are common').toBeGreaterThan(runs / 20);
 });
 
 test.each(rules)(
@@ -250,7 +253,7 @@ test.each(rules)(
           expect(entityValue(type, restart(replica).state)).toEqual(entityValue(type, replica.state));
         },
       ),
-      { numRuns: 600 },
+      { numRuns: propertyRuns(600) },
     );
   },
 );
