@@ -62,6 +62,11 @@ export const noSkippedTests = [
       'MemberExpression[property.name=/^(skip|only|todo|skipIf|runIf)$/]:has(Identifier[name=/^(it|test|describe|suite)$/])',
     message: 'Every test runs. One that needs a missing program skips itself: see test/required-program.ts.',
   },
+  {
+    selector: 'Property[key.name="short"] > ArrayExpression[elements.length=0]',
+    message:
+      'A table without rows hides its tests from the summary. Use skipInShortSize of test/scenario-size.ts.',
+  },
   // The tests of the examples also run with Jest, which has these.
   { selector: 'CallExpression[callee.name=/^[xf](it|describe)$/]', message: 'Every test runs.' },
 ];

@@ -24,7 +24,7 @@ const selections = {
   test: isInNpmTest,
   rest: (suite, path) => !isInNpmTest(suite, path),
   all: () => true,
-  scenarios: (_suite, path) => path.endsWith('.scenario.spec.ts'),
+  scenarios: (_suite, path) => /\.(scenario|property)\.spec\.ts$/.test(path),
 };
 
 export const selectionNames = Object.keys(selections);

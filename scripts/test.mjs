@@ -2,9 +2,9 @@
  * `node scripts/test.mjs [SELECTION]` runs the tests.
  *
  * - `test`, the default: `npm test`, a part of each kind of test.
- * - `all`: `npm run test:all`, every test. The scenarios have their short size.
+ * - `all`: `npm run test:all`, every test. Scenarios and property tests have their short size.
  * - `rest`: `npm run test:rest`, the tests that `npm test` leaves out.
- * - `scenarios`: `npm run test:scenarios`, the scenarios in their full size. See `test/scenario-size.ts`.
+ * - `scenarios`: `npm run test:scenarios`, the scenarios and property tests in their full size. See `test/scenario-size.ts`.
  *
  * Tests that need a Docker engine, or a program that is missing, are skipped. With ATOLL_REQUIRE_ALL=1 they count as failed.
  * The exit code is 0 only if nothing failed.

@@ -1,6 +1,7 @@
 /**
- * A vitest reporter that writes the totals for `scripts/test.mjs`: the number of passed tests, and each failed or skipped one
- * with the reason. vitest's own JSON has no reasons of skipped tests, no files that fail to load, and no errors outside tests.
+ * A vitest reporter that writes the totals for `scripts/test.mjs`: the number of passed tests, each failed or skipped one
+ * with the reason, and the time of each file. vitest's own JSON has no reasons of skipped tests, no files that fail to load, and
+ * no errors outside tests.
  */
 import { writeFileSync } from 'node:fs';
 
@@ -8,6 +9,12 @@ import { writeFileSync } from 'node:fs';
 function reasonOf([error]) {
   const [first, second] = error?.message?.split('\n', 2) ?? [];
   return second?.startsWith('{ seed:') ? `${first} ${second}` : first || 'no reason given';
+}
+
+/** The time in which a file occupies its worker, with its imports and hooks. */
+function timeOf(module) {
+  const { prepareDuration, collectDuration, duration } = module.diagnostic();
+  return { file: module.relativeModuleId, seconds: (prepareDuration + collectDuration + duration) / 1000 };
 }
 
 export default class TotalsReporter {
@@ -27,7 +34,7 @@ export default class TotalsReporter {
       const failedOutsideTests = !module.ok() && !tests.some((test) => test.result().state === 'failed');
       if (failedOutsideTests) failed.push({ test: module.relativeModuleId, why: reasonOf(module.errors()) });
     }
-    const totals = { passed, failed, skipped };
+    const totals = { passed, failed, skipped, times: modules.map(timeOf) };
     writeFileSync(process.env.ATOLL_TOTALS_FILE, JSON.stringify(totals));
   }
 }

@@ -98,6 +98,7 @@ describe('lint', () => {
     ['libs/engine/swallows.ts', 'no-empty'],
     ['libs/engine/ignores-a-rejection.ts', 'no-restricted-syntax'],
     ['libs/engine/skips-a-test.spec.ts', 'no-restricted-syntax'],
+    ['libs/engine/hides-a-test.spec.ts', 'no-restricted-syntax'],
     ['libs/engine/exits.ts', 'no-process-exit'],
     ['libs/engine/names-nothing.ts', 'no-restricted-syntax'],
     ['libs/engine/hides-properties.ts', 'no-restricted-syntax'],

@@ -3,6 +3,7 @@ import { join, relative } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { selectSuites } from '../../scripts/test-suites.mjs';
 import { summarize } from '../../scripts/test-summary.mjs';
+import { skipInShortSize } from '../scenario-size.js';
 import { repositoryRoot, trackedFiles } from './repository.js';
 
 describe('the test commands', () => {
@@ -38,16 +39,24 @@ describe('the summary', () => {
     passed: 5,
     failed: [],
     skipped: files.map((file) => ({ file, why })),
+    times: [
+      { file: `${name}/fast.spec.ts`, seconds: 1 },
+      { file: `${name}/slow.spec.ts`, seconds: name.length },
+    ],
   });
   const results = [
     suite('adapters', 'page.spec.ts'),
     suite('integration', 'console.spec.ts', 'console.spec.ts'),
   ];
 
-  it('names a missing program once', () => {
+  it('lists the slowest files first, and names a missing program once', () => {
     expect(summarize(results, { areAllRequired: false })).toEqual({
       hasPassed: true,
       text: [
+        'time per file:',
+        '   11 s  integration/slow.spec.ts',
+        '    8 s  adapters/slow.spec.ts',
+        '    2 s  2 files below 3 s each',
         'adapters: 5 passed, 0 failed, 1 skipped, 1 s',
         'integration: 5 passed, 0 failed, 2 skipped, 1 s',
         'skipped: Chromium is missing',
@@ -61,5 +70,12 @@ describe('the summary', () => {
   it('counts skipped tests as failed if all are required', () => {
     const { hasPassed, text } = summarize(results, { areAllRequired: true });
     expect([hasPassed, text.split('\n').at(-2)]).toEqual([false, '10 passed, 3 failed, 0 skipped']);
+  });
+
+  it('counts a test that has only the full size as skipped, also if all are required', () => {
+    const skipped: { file: string; why: unknown }[] = [];
+    skipInShortSize({ skip: (why) => skipped.push({ file: 'long.spec.ts', why }) as never });
+    const { hasPassed, text } = summarize([{ ...suite('integration'), skipped }], { areAllRequired: true });
+    expect([hasPassed, text.split('\n').at(-2)]).toEqual([true, '5 passed, 0 failed, 1 skipped']);
   });
 });

@@ -7,7 +7,7 @@ import {
 } from '@atoll/core/lifecycle/join-state.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import { judgeSuccession } from '@atoll/core/lifecycle/successions.js';
-import { sized } from '../scenario-size.js';
+import { skipInShortSize } from '../scenario-size.js';
 import { explore, follow } from './explore.js';
 import { JoinModel, joinRules, type JoinBounds, type JoinRules } from './join-model.js';
 
@@ -107,9 +107,10 @@ const leftOutRules: readonly LeftOutRule[] = [
 ];
 
 describe('joining', () => {
-  it.each([once, twice, twiceWithWrites, twoRegions, ...sized({ short: [], full: [twoRegionsWithWrites] })])(
+  it.for([once, twice, twiceWithWrites, twoRegions, twoRegionsWithWrites])(
     'keeps what had reached Kafka, and no lost event returns: restores of $restores, events of $writers',
-    (bounds) => {
+    (bounds, context) => {
+      if (bounds === twoRegionsWithWrites) skipInShortSize(context);
       const model = new JoinModel(joinRules, bounds);
       const { counterexample, states } = explore(model, model.initialState(), statesMax);
       expect(counterexample).toBeUndefined();

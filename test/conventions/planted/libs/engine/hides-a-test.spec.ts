@@ -1,0 +1,1 @@
+export const rows = { short: [], full: [1] };
