@@ -3,7 +3,7 @@
 #   npm ci                           once
 #   node scripts/compose-env.mjs     once: writes .env with random passwords, tokens and keys
 #   node bin/atoll.js build apps/demo/tour/atoll.config.ts --out dist/atoll.config.js
-#                                    the entity types: those of the tour, or name your own declaration
+#                                    the entity types: those of the tour, or name your own schema
 #   docker compose up --build        then http://localhost:7410 (us), 7411 (eu), 7412 (ap); the tokens are in .env
 #                                    http://localhost:3000 is the dashboard
 #
@@ -59,7 +59,7 @@ x-region: &region
   build: .
   image: ${ATOLL_REGION_IMAGE:-localhost/atoll-region:local}
   restart: unless-stopped
-  configs: [{ source: declaration, target: /etc/atoll/atoll.config.js }]
+  configs: [{ source: schema, target: /etc/atoll/atoll.config.js }]
 
 x-region-environment: &region-environment
   ATOLL_CONFIG: /etc/atoll/atoll.config.js
@@ -197,7 +197,7 @@ services:
     ports: ['127.0.0.1:3000:3000']
 
 configs:
-  declaration: { file: ./dist/atoll.config.js }
+  schema: { file: ./dist/atoll.config.js }
 
 secrets:
   metrics-token: { environment: ATOLL_METRICS_TOKEN }

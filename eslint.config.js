@@ -61,7 +61,7 @@ export default tseslint.config(
       'apps/region/exit-when-written.ts',
       // After an error, a deadline or a signal, a slow reader must not delay the exit.
       'apps/region/main.ts',
-      'apps/cli/run-program.ts',
+      'apps/cli/run-cli.ts',
       'test/bench/contender.ts',
       // They have written nothing, or one short message.
       'apps/region/health-check.ts',

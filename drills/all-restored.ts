@@ -1,5 +1,5 @@
 import { drill } from '@atoll/testing';
-import { joinRepeatedly } from './load/joining.ts';
+import { joinWithRetries } from './load/joining.ts';
 import { guarantees, shopUnderLoad } from './load/shop.ts';
 import { writeMany } from './load/write-many.ts';
 
@@ -15,7 +15,7 @@ export default drill('The databases of all regions are restored', {
     },
     'all volumes are restored': (atoll) =>
       Promise.all(regions.map((region) => atoll.restoreSnapshot(region))),
-    'all regions join': (atoll) => Promise.all(regions.map((region) => joinRepeatedly(atoll, region))),
+    'all regions join': (atoll) => Promise.all(regions.map((region) => joinWithRetries(atoll, region))),
     'all regions accept strong writes': (atoll) =>
       atoll.everywhere((session, region) =>
         session.payment.change(region, { field: 'cents', op: 'set', value: 1 }),

@@ -1,6 +1,6 @@
 import { drill } from '@atoll/testing';
 import { fill, FilledReads } from './load/fill.ts';
-import { joinRepeatedly, untilFetching, untilStopped } from './load/joining.ts';
+import { joinWithRetries, untilFetching, untilStopped } from './load/joining.ts';
 import { guarantees, shopUnderLoad } from './load/shop.ts';
 
 const entities = 200_000;
@@ -25,7 +25,7 @@ export default drill('The database of eu is lost', {
         await atoll.kill('ap');
         await atoll.start('ap');
       };
-      await Promise.all([joinRepeatedly(atoll, 'eu'), killWhileFetching()]);
+      await Promise.all([joinWithRetries(atoll, 'eu'), killWhileFetching()]);
     },
     'each read has found its entity': async () => filled.requireAllFound(),
   },

@@ -1,5 +1,5 @@
 /**
- * Bundles the program of a region to `apps/region/dist/bundle`. Its 2 500 modules would take most of the time of a start.
+ * Bundles the region service to `apps/region/dist/bundle`. Its 2 500 modules would take most of the time of a start.
  *
  * It reads the TypeScript sources and checks no types, so the image is built without the compiler.
  */
@@ -89,7 +89,7 @@ function lighterKafkaClient() {
 }
 
 /**
- * Gives a declaration the copy of `@atoll/schema` that is in the bundle. `importDeclaration` resolves that name from a file of
+ * Gives a schema the copy of `@atoll/schema` that is in the bundle. `importSchema` resolves that name from a file of
  * the bundle, and Node resolves the name of the enclosing package to its own `exports`.
  */
 function schemaPackage() {

@@ -13,7 +13,7 @@ import { cp, mkdir, readFile, readdir, rm, writeFile } from 'node:fs/promises';
 import { dirname, extname, join, relative, sep } from 'node:path';
 import { createInterface } from 'node:readline';
 import { withLock } from '../libs/devstack/programs/with-lock.js';
-import { buildPages } from './build-pages.mjs';
+import { buildConsole } from './build-console.mjs';
 import { buildRegion, regionBundle } from './build-region.mjs';
 import { licences } from './licences.mjs';
 import { root } from './node.mjs';
@@ -22,7 +22,7 @@ const lockFile = join(root, 'node_modules', '.cache', 'atoll-build.lock');
 const settings = [
   'tsconfig.base.json',
   'package-lock.json',
-  ...['build', 'build-pages', 'build-region', 'licences'].map((name) => join('scripts', `${name}.mjs`)),
+  ...['build', 'build-console', 'build-region', 'licences'].map((name) => join('scripts', `${name}.mjs`)),
 ];
 /** `npm start` and `bin/atoll.js` run nothing from these. */
 const notPrograms = [join('libs', 'nestjs'), join('libs', 'simulation'), 'test'];
@@ -31,7 +31,7 @@ export const compiler = join(root, 'node_modules', 'typescript-7', 'bin', 'tsc')
 
 const planted = join('test', 'conventions', 'planted');
 const isSource = (path) => !path.endsWith('.spec.ts') && !path.startsWith(planted);
-/** What the programs read beside their code (pages, Maven projects) is copied to the same place in `dist`. */
+/** What the programs read beside their code (HTML, Maven projects) is copied to the same place in `dist`. */
 const isAsset = (path) =>
   !['.ts', '.tsx', '.js', '.md', '.proto'].includes(extname(path)) && !/(tsconfig|package)\.json$/.test(path);
 
@@ -188,11 +188,11 @@ async function buildPackages(folders, sources) {
 /** Builds what `npm start` and `bin/atoll.js` run. Prints its progress if there is something to do; throws when a source does not compile. */
 export async function buildPrograms() {
   const folders = packageFolders().filter((folder) => !notPrograms.includes(folder));
-  // The console's pages contain the runbooks.
+  // The console contains the runbooks.
   await ifChanged('programs', [...folders, join('docs', 'operating', 'runbooks')], async (sources) => {
     await invalidate('all'); // the next step removes files of the CommonJS bundles
     await buildPackages(folders, sources);
-    await Promise.all([buildRegion(), buildPages()]);
+    await Promise.all([buildRegion(), buildConsole()]);
   });
 }
 

@@ -5,7 +5,7 @@
  */
 import { writeFileSync } from 'node:fs';
 
-/** The first line of the error. Of a property also the second one, which has the seed that repeats the failure. */
+/** The first line of the error. Of a property also the second one, which has the seed that reproduces the failure. */
 function reasonOf([error]) {
   const [first, second] = error?.message?.split('\n', 2) ?? [];
   return second?.startsWith('{ seed:') ? `${first} ${second}` : first || 'no reason given';

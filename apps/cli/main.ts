@@ -1,3 +1,3 @@
-import { runProgram } from './run-program.js';
+import { runCli } from './run-cli.js';
 
-await runProgram();
+await runCli();

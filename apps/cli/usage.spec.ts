@@ -2,13 +2,13 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { buildProgram } from './program.js';
+import { buildCli } from './cli.js';
 
 /** Output and exit code of `atoll …`. No stack runs, and no region is reachable. */
 async function atoll(args: readonly string[], reader = new AbortController()) {
   let code: number | undefined;
   const printed = { out: '', err: '' };
-  const program = buildProgram({
+  const cli = buildCli({
     streams: {
       out: (text) => {
         printed.out += text;
@@ -20,7 +20,7 @@ async function atoll(args: readonly string[], reader = new AbortController()) {
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),
   });
-  await program.parseAsync(args, { from: 'user' });
+  await cli.parseAsync(args, { from: 'user' });
   return { code, ...printed };
 }
 
@@ -28,11 +28,11 @@ const directory = mkdtempSync(join(tmpdir(), 'atoll-usage-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 const file = join(directory, 'notes.txt');
 writeFileSync(file, '');
-/** A declaration that is valid for every copy of the package schema. */
-const declaration = join(directory, 'atoll.config.mjs');
+/** A schema that is valid for every copy of `@atoll/schema`. */
+const schema = join(directory, 'atoll.config.mjs');
 writeFileSync(
-  declaration,
-  "export default { [Symbol.for('atoll.declaration')]: true, entities: {}, entityTypes: new Map() };\n",
+  schema,
+  "export default { [Symbol.for('atoll.schema')]: true, entities: {}, entityTypes: new Map() };\n",
 );
 const nowhere = ['--endpoint', 'mars=http://127.0.0.1:1'];
 const read = ['get', 'cart', '42'];
@@ -55,12 +55,12 @@ describe('a wrong argument', () => {
     [['doctor', '--port-base', '65500'], /the port base is 0 or from 1024 to \d+, not 65500/],
     [['doctor', '--regions', 'us,us'], /a region is named twice/],
     [['doctor', '--regions', ''], /is not a region name/],
-    [['dev', '--config', declaration, '--regions', 'us,us'], /a region is named twice/],
+    [['dev', '--config', schema, '--regions', 'us,us'], /a region is named twice/],
     [
-      ['dev', '--config', declaration, '--inspect', 'mars'],
+      ['dev', '--config', schema, '--inspect', 'mars'],
       /there is no region mars to inspect; the regions are us, eu, ap/,
     ],
-    [['build', declaration, '--out', declaration], /--out must name another file/],
+    [['build', schema, '--out', schema], /--out must name another file/],
     [
       ['dev', '--persist', '/proc/atoll/data'],
       /--persist: cannot create the directory \/proc\/atoll\/data: /,

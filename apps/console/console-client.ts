@@ -24,7 +24,7 @@ import type {
 import { noticeableMillis } from './format.js';
 import { openChanges } from './open-changes.js';
 
-/** The server of these pages or a region refused a request, or did not respond. */
+/** The server of the console or a region rejected a request, or did not respond. */
 export class RequestFailed extends Error {
   constructor(
     /** From the catalogue of errors; `unavailable` without a response. */
@@ -55,7 +55,7 @@ async function send(
     (error: unknown) => {
       throw new RequestFailed(
         'unavailable',
-        `The program that serves this page does not respond: ${String(error)}`,
+        `The CLI that serves the console does not respond: ${String(error)}`,
       );
     },
   );
@@ -115,7 +115,7 @@ export async function readAnywhere<Body>(
     );
   } catch (error) {
     const errors = (error as AggregateError).errors as readonly RequestFailed[];
-    // The refusal of a region says more than the silence of another one.
+    // The rejection of a region says more than the silence of another one.
     throw errors.find(({ code }) => code !== 'unavailable') ?? errors[0];
   } finally {
     // A silent region would hold one of the six connections of the browser.
@@ -170,7 +170,7 @@ export async function readConflicts(region: string, filter: ConflictQuery): Prom
   return read(await send(`regions/${region}/v1/conflicts?${query.toString()}`));
 }
 
-/** Resolves a conflict by a change. The region refuses a change that would leave it open. */
+/** Resolves a conflict by a change. The region rejects a change that would leave it open. */
 export async function resolveConflict(region: string, id: string, change: Change): Promise<WriteResult> {
   const path = `regions/${region}/v1/conflicts/${encodeURIComponent(id)}/resolve`;
   return read(await send(path, { method: 'POST', headers: writeHeaders(region), body: change }));
@@ -192,7 +192,7 @@ export function listEntities(
   return readAnywhere<EntityPage>(regions, `entities/${encodeURIComponent(type)}?${page.toString()}`);
 }
 
-/** A page of an index, from the first region that has it ready. It does not wait for a build, whose progress the page shows. */
+/** A page of an index, from the first region that has it ready. It does not wait for a build, whose progress the screen shows. */
 export function queryEntities(
   regions: readonly string[],
   type: string,
@@ -202,7 +202,7 @@ export function queryEntities(
   return readAnywhere<QueryPage>(regions, `entities/${encodeURIComponent(type)}/query`, call);
 }
 
-/** Time that a person waits for a write that needs other regions. */
+/** Time that a user waits for a write that needs other regions. */
 const maxWaitMillisDefault = 5_000;
 
 const writeHeaders = (
@@ -261,7 +261,7 @@ export function followChanges(
 }
 
 /**
- * Keeps the links that a visitor has cut, until the returned function is called. Without a connection of any page, the server
+ * Keeps the links that a visitor has cut, until the returned function is called. Without a connection of any tab, the server
  * connects them again. `followChanges` keeps them too.
  */
 export function keepLinks(): () => void {

@@ -1,4 +1,4 @@
-/** Numbers, durations and texts for people. */
+/** Numbers, durations and texts for display. */
 
 /** A shorter wait needs no explanation. */
 export const noticeableMillis = 300;

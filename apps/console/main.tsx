@@ -4,15 +4,15 @@ import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { ConsoleInfo } from '@atoll/cli/console/console-api.js';
 import { ConflictCounts } from './conflicts/conflict-counts.js';
-import { ConflictsPage } from './conflicts/conflicts-page.js';
+import { ConflictsScreen } from './conflicts/conflicts-screen.js';
 import { keepLinks, readAnywhere, readInfo } from './console-client.js';
-import { EntitiesPage } from './entities/entities-page.js';
+import { EntitiesScreen } from './entities/entities-screen.js';
 import { formatCount } from './format.js';
 import { KeysDialog } from './keys-dialog.js';
 import { Link, path, segmentsOf } from './navigation.js';
 import { typesRevision } from './open-changes.js';
-import { PlayPage } from './play/play-page.js';
-import { RegionsPage } from './regions/regions-page.js';
+import { PlayScreen } from './play/play-screen.js';
+import { RegionsScreen } from './regions/regions-screen.js';
 
 interface Known extends ConsoleInfo {
   readonly types: readonly EntityTypeDescription[];
@@ -35,7 +35,7 @@ function Console() {
   useEffect(() => {
     readKnown().then(
       (found) => {
-        // The pages keep their state while `regions` is the same object.
+        // The screens keep their state while `regions` is the same object.
         known.value = { ...(known.value ?? found), types: found.types };
         problem.value = undefined;
       },
@@ -49,11 +49,11 @@ function Console() {
   const [, named = '', part = '', id = ''] = segmentsOf(path.value);
   // Play writes to the regions as soon as it opens. Deployed regions must not have it, whatever the address says.
   const first = isDevelopment ? 'play' : 'regions';
-  const page = ['entities', 'regions', 'conflicts'].includes(named) ? named : first;
+  const screen = ['entities', 'regions', 'conflicts'].includes(named) ? named : first;
   useEffect(() => {
-    document.title = `${page.charAt(0).toUpperCase()}${page.slice(1)} – Atoll`;
-  }, [page]);
-  const followsChanges = page === 'play' || (page === 'entities' && id !== '');
+    document.title = `${screen.charAt(0).toUpperCase()}${screen.slice(1)} – Atoll`;
+  }, [screen]);
+  const followsChanges = screen === 'play' || (screen === 'entities' && id !== '');
   useEffect(
     () => (isDevelopment && !followsChanges ? keepLinks() : undefined),
     [isDevelopment, followsChanges],
@@ -62,22 +62,22 @@ function Console() {
     <>
       <header class="top">
         <strong>Atoll</strong>
-        <nav aria-label="Pages">
+        <nav aria-label="Screens">
           {isDevelopment && (
-            <Link href="/" isCurrent={page === 'play'}>
+            <Link href="/" isCurrent={screen === 'play'}>
               Play
             </Link>
           )}
-          <Link href="/regions" isCurrent={page === 'regions'}>
+          <Link href="/regions" isCurrent={screen === 'regions'}>
             Regions
           </Link>
-          <Link href="/entities" isCurrent={page === 'entities'}>
+          <Link href="/entities" isCurrent={screen === 'entities'}>
             Entities
           </Link>
-          <Link href="/conflicts" isCurrent={page === 'conflicts'}>
+          <Link href="/conflicts" isCurrent={screen === 'conflicts'}>
             Conflicts
-            {counts !== undefined && counts.forPeople.value > 0 && (
-              <small> {formatCount(counts.forPeople.value)}</small>
+            {counts !== undefined && counts.forUsers.value > 0 && (
+              <small> {formatCount(counts.forUsers.value)}</small>
             )}
           </Link>
         </nav>
@@ -92,25 +92,36 @@ function Console() {
         </main>
       )}
       {known.value !== undefined && counts !== undefined && (
-        <Page {...known.value} counts={counts} page={page} part={part} id={id} />
+        <Screen {...known.value} counts={counts} screen={screen} part={part} id={id} />
       )}
     </>
   );
 }
 
-interface PageProps extends Known {
+interface ScreenProps extends Known {
   readonly counts: ConflictCounts;
-  readonly page: string;
+  readonly screen: string;
   /** The second and the third part of the path. */
   readonly part: string;
   readonly id: string;
 }
 
-function Page({ types, role, isDevelopment, regions, processes, pid, counts, page, part, id }: PageProps) {
+function Screen({
+  types,
+  role,
+  isDevelopment,
+  regions,
+  processes,
+  pid,
+  counts,
+  screen,
+  part,
+  id,
+}: ScreenProps) {
   const canWrite = role === 'write' || role === 'admin';
-  if (page === 'conflicts')
+  if (screen === 'conflicts')
     return (
-      <ConflictsPage
+      <ConflictsScreen
         types={types}
         regions={regions}
         counts={counts}
@@ -120,10 +131,10 @@ function Page({ types, role, isDevelopment, regions, processes, pid, counts, pag
         field={id}
       />
     );
-  if (page === 'regions' && role !== 'observe' && role !== 'admin') return <NeedsRole name={role} />;
-  if (page === 'regions')
+  if (screen === 'regions' && role !== 'observe' && role !== 'admin') return <NeedsRole name={role} />;
+  if (screen === 'regions')
     return (
-      <RegionsPage
+      <RegionsScreen
         types={types}
         regions={regions}
         processes={processes}
@@ -131,18 +142,18 @@ function Page({ types, role, isDevelopment, regions, processes, pid, counts, pag
         canOperate={role === 'admin'}
       />
     );
-  if (page === 'entities')
-    return <EntitiesPage types={types} regions={regions} id={id} canWrite={canWrite} type={part} />;
-  return <PlayPage key={JSON.stringify(types)} types={types} regions={regions} path={part} />;
+  if (screen === 'entities')
+    return <EntitiesScreen types={types} regions={regions} id={id} canWrite={canWrite} type={part} />;
+  return <PlayScreen key={JSON.stringify(types)} types={types} regions={regions} path={part} />;
 }
 
-/** Instead of a page that the access token may not read. */
+/** Instead of a screen that the access token may not read. */
 function NeedsRole({ name }: { readonly name: string }) {
   return (
     <main class="narrow">
       <h1>Regions</h1>
       <p class="lead">
-        This page needs a token with the role observe or admin, and this one has the role {name}. Start the
+        This screen needs a token with the role observe or admin, and this one has the role {name}. Start the
         console with another ATOLL_TOKEN. Entities and Conflicts work with this one.
       </p>
     </main>

@@ -1,7 +1,7 @@
 import { batch, signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 
-/** Path of the page that is shown. */
+/** Path of the screen that is shown. */
 export const path = signal(location.pathname);
 /** The part of its address from `?` on. */
 export const search = signal(location.search);
@@ -29,7 +29,7 @@ export function segmentsOf(encoded: string): readonly string[] {
 export const pathTo = (type: string, id = ''): string =>
   `/entities/${encodeURIComponent(type)}${id === '' ? '' : `/${encodeURIComponent(id)}`}`;
 
-/** Shows another page, with an address of its own. */
+/** Shows another screen, with an address of its own. */
 export function go(to: string): void {
   if (to !== location.pathname + location.search) history.pushState(null, '', to);
   readAddress();
@@ -42,7 +42,7 @@ interface LinkProps {
   readonly children: ComponentChildren;
 }
 
-/** A link to another page of the console. */
+/** A link to another screen of the console. */
 export function Link({ href, isCurrent = false, children }: LinkProps) {
   const follow = (event: MouseEvent): void => {
     // With a key, the browser opens a tab or a window.

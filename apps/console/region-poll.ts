@@ -8,7 +8,7 @@ export interface RegionFailure {
 }
 
 /**
- * Asks each region again and again, while the page is visible. The regions are independent: one without an answer delays no other,
+ * Asks each region again and again, while the tab is visible. The regions are independent: one without an answer delays no other,
  * and gets no second request meanwhile.
  */
 export class RegionPoll<Answer> {

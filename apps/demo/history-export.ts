@@ -6,9 +6,9 @@ import type { ExportFlags } from './export-history.js';
 const formats: readonly ExportFlags['format'][] = ['elle', 'plume', 'dbcop', 'porcupine'];
 
 /** `atoll history export`: converts a recorded client history for an external checker. Adds itself to the command `history`. */
-export function addHistoryExport(program: Command, invocation: Invocation): void {
-  const history = program.commands.find((command) => command.name() === 'history');
-  if (history === undefined) throw new Error('the program has no command "history"');
+export function addHistoryExport(cli: Command, invocation: Invocation): void {
+  const history = cli.commands.find((command) => command.name() === 'history');
+  if (history === undefined) throw new Error('the CLI has no command "history"');
   history
     .command('export')
     .description('convert a recorded client history to the format of an external checker')

@@ -1,4 +1,4 @@
-import { runProgram } from '@atoll/cli/run-program.js';
-import { programOptions } from './program-options.js';
+import { runCli } from '@atoll/cli/run-cli.js';
+import { cliOptions } from './cli-options.js';
 
-await runProgram(programOptions);
+await runCli(cliOptions);

@@ -8,8 +8,8 @@ export function projectRoot(): string {
   return join(packageDirectory, '..', '..');
 }
 
-/** The compiled declaration of the tour's entity types. */
-export const tourDeclaration = join(packageDirectory, 'dist', 'tour', 'atoll.config.js');
+/** The compiled schema of the tour's entity types. */
+export const tourSchema = join(packageDirectory, 'dist', 'tour', 'atoll.config.js');
 
 /** Its source, for `dev` and the tour: they restart the regions when it changes. */
-export const tourDeclarationSource = join(packageDirectory, 'tour', 'atoll.config.ts');
+export const tourSchemaSource = join(packageDirectory, 'tour', 'atoll.config.ts');

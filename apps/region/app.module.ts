@@ -21,7 +21,7 @@ import { TelemetryModule } from './telemetry/telemetry.module.js';
  * 2. `onModuleInit`: the SQL views, the keys of the peers, the topics of Kafka, and the request pipeline.
  * 3. The gRPC server and the engine start, as microservices. Then HTTP listens.
  *
- * Before a stop, `main.ts` lets balancers take the process out, and the process passes its shards to the others.
+ * Before a stop, `main.ts` lets load balancers take the process out, and the process passes its shards to the others.
  *
  * The stop (`app.close()`), also after an error in step 2 or 3:
  * 1. `onModuleDestroy`: the change feeds end, and gRPC finishes the calls of clients.

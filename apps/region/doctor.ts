@@ -1,10 +1,10 @@
-/** Checks the deployment of a region, where its processes would run. `atoll doctor --settings FILE` starts this program too. */
+/** Checks the setup of a region, where its processes would run. `atoll doctor --settings FILE` starts this program too. */
 
 import { parseArgs } from 'node:util';
 import { checkDeployment, formatResults } from './checks/check-deployment.js';
 import { exitWhenWritten } from './exit-when-written.js';
 
-/** The checks have shorter limits of their own. This one ends what has none, such as a declaration that never loads. */
+/** The checks have shorter limits of their own. This one ends what has none, such as a schema that never loads. */
 const millisMax = 60_000;
 
 function exitWith(exitCode: number, message: string): Promise<never> {

@@ -3,7 +3,7 @@
 // SettingsModule
 /** `Settings`, as they were at the start. */
 export const SETTINGS = Symbol('Settings');
-/** `EntityTypes` of the declaration. */
+/** `EntityTypes` of the schema. */
 export const DECLARED_TYPES = Symbol('DeclaredTypes');
 /** `TlsCertificates`, or `undefined` if the process does not use TLS. */
 export const CERTIFICATES = Symbol('Certificates');

@@ -19,7 +19,7 @@ const restartMillisMax = 500;
 /** Errors that an operator can correct. They are shown without a stack. Names, because their modules are loaded later. */
 const operatorErrors: ReadonlySet<string> = new Set([
   SettingsError.name,
-  'DatabaseRefused',
+  'DatabaseRejected',
   'PartitionMismatch',
   'LogUnavailable',
 ]);
@@ -65,12 +65,12 @@ async function run(): Promise<void> {
   region.api.announceStop();
   const delaySeconds = wasReady ? settings.stopDelaySeconds : 0;
   log('info', 'stopping', { delaySeconds });
-  // Balancers send requests until they notice that the process is not ready.
+  // Load balancers send requests until they notice that the process is not ready.
   await Promise.race([pause(delaySeconds * 1000), hurried]);
   await stopInTime(region, log);
 }
 
-/** `stopped` resolves at SIGTERM or SIGINT. `hurried` resolves at SIGINT, which people send with Ctrl-C. */
+/** `stopped` resolves at SIGTERM or SIGINT. `hurried` resolves at SIGINT, which users send with Ctrl-C. */
 function stopSignals(): Readonly<Record<'stopped' | 'hurried', Promise<void>>> {
   const [stop, hurry] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   process.once('SIGINT', () => hurry.resolve());

@@ -35,7 +35,7 @@ export interface RunningRegion {
  * The process listens when the promise resolves. It may become ready later (`api.isReady`), because another process can own the
  * shards until its lease expires.
  *
- * @throws SettingsError, DatabaseRefused, PartitionMismatch, LogUnavailable
+ * @throws SettingsError, DatabaseRejected, PartitionMismatch, LogUnavailable
  */
 export async function startRegion(
   settings: Settings,

@@ -8,8 +8,8 @@ imagePullSecrets: []
 # Required: --set-file settings=deployment/us/settings.yaml
 # The chart overrides config, http, grpc, advertise, memoryMebibytes and stopDelaySeconds.
 settings: ''
-# Required: --set-file declaration=deployment/us/atoll.config.js
-declaration: ''
+# Required: --set-file schema=deployment/us/atoll.config.js
+schema: ''
 # The Secret with the files of deployment/us/secrets. Default: the name of the release.
 secretName: ''
 
@@ -20,7 +20,7 @@ resources:
   requests: { cpu: '1' }
   limits: { memory: 2Gi }
 
-# After SIGTERM a process serves on for this time, until every balancer has taken it out.
+# After SIGTERM a process serves on for this time, until every load balancer has taken it out.
 stopDelaySeconds: 10
 
 services:

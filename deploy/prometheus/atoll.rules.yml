@@ -1,6 +1,6 @@
 # Recording and alert rules for the service levels of Atoll, which docs/reference/metrics.md explains.
 # Each region must be a scrape job of its own: the label `job` names the region.
-# The annotation `runbook` names the page of this repository that says what to do.
+# The annotation `runbook` names the document of this repository that says what to do.
 groups:
   - name: atoll-levels
     rules:
@@ -39,11 +39,11 @@ groups:
           summary: 'Strong reads and writes fail in {{ $labels.job }}: it reaches no leader for {{ $value }} shards'
           runbook: docs/operating/runbooks/atoll-no-leader.md
       - alert: AtollOverloaded
-        expr: sum by (reason, job) (rate(atoll_requests_refused_total[5m])) > 0.1
+        expr: sum by (reason, job) (rate(atoll_requests_rejected_total[5m])) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }} refuses requests, because its limit for {{ $labels.reason }} is reached'
+          summary: '{{ $labels.job }} rejects requests, because its limit for {{ $labels.reason }} is reached'
           runbook: docs/operating/runbooks/atoll-overloaded.md
       - alert: AtollConvergenceSlow
         expr: atoll:converged_in_time:ratio5m < 0.99
@@ -57,7 +57,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Reads in {{ $labels.job }} may lack writes of {{ $labels.from }} that are more than 2 s old'
+          summary: 'Reads in {{ $labels.job }} may be missing writes of {{ $labels.from }} that are more than 2 s old'
           runbook: docs/operating/runbooks/atoll-stale.md
       - alert: AtollStalenessUnknown
         expr: max by (from, job) (atoll_staleness_unknown_shards) > 0
@@ -88,13 +88,13 @@ groups:
         annotations:
           summary: 'Writes fail in {{ $labels.job }}'
           runbook: docs/operating/runbooks/atoll-writes-failed.md
-      - alert: AtollReadsRefused
-        expr: sum by (level, code, job) (rate(atoll_reads_refused_total[5m])) > 0.1
+      - alert: AtollReadsRejected
+        expr: sum by (level, code, job) (rate(atoll_reads_rejected_total[5m])) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Reads at level {{ $labels.level }} fail in {{ $labels.job }}: {{ $labels.code }}'
-          runbook: docs/operating/runbooks/atoll-reads-refused.md
+          runbook: docs/operating/runbooks/atoll-reads-rejected.md
       - alert: AtollIsolated
         expr: max by (job) (atoll_isolated) > 0
         for: 2m
@@ -127,7 +127,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }} cannot delete about {{ $value | humanize }}B of events; the cause is: {{ $labels.cause }}'
+          summary: '{{ $labels.job }} cannot compact about {{ $value | humanize }}B of events; the cause is: {{ $labels.cause }}'
           runbook: docs/operating/runbooks/atoll-log-held.md
       - alert: AtollEventsQuarantined
         expr: max by (job) (atoll_quarantined_events) > 0
@@ -140,7 +140,7 @@ groups:
         expr: sum by (during, job) (rate(atoll_unexpected_errors_total[10m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: 'A bug in {{ $labels.job }} refuses each {{ $labels.during }} that meets it'
+          summary: 'A bug in {{ $labels.job }} rejects each {{ $labels.during }} that meets it'
           runbook: docs/operating/runbooks/atoll-unexpected-errors.md
       # increase() misses the first increment of a new series, so alerts on events that must never happen compare the value.
       - alert: AtollFork
@@ -175,10 +175,10 @@ groups:
         annotations:
           summary: '{{ $labels.job }} has not completed a verification for a week'
           runbook: docs/operating/runbooks/atoll-not-verified.md
-      - alert: AtollRecordsRefused
-        expr: sum by (reason, job) (rate(atoll_records_refused_total[10m])) > 0
+      - alert: AtollRecordsRejected
+        expr: sum by (reason, job) (rate(atoll_records_rejected_total[10m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} does not store some records of its Kafka cluster, or fetched events: {{ $labels.reason }}'
-          runbook: docs/operating/runbooks/atoll-records-refused.md
+          runbook: docs/operating/runbooks/atoll-records-rejected.md

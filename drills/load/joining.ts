@@ -10,21 +10,21 @@ export async function untilStopped(
 }
 
 /** Runs `atoll region join --apply` twice at once, and again afterwards. Resolves when the region serves. */
-export async function joinRepeatedly(atoll: Pick<ConnectedAtoll, 'join'>, region: string): Promise<void> {
+export async function joinWithRetries(atoll: Pick<ConnectedAtoll, 'join'>, region: string): Promise<void> {
   await Promise.all([atoll.join(region), atoll.join(region)]);
   await atoll.join(region);
 }
 
-/** Waits until a region that is not ready says how many events its new database lacks, or has copied. */
+/** Waits until a region that is not ready says how many events its new database is missing, or has copied. */
 export async function untilFetching(
   atoll: Pick<ConnectedAtoll, 'adminRegions'>,
   region: string,
 ): Promise<void> {
   for (;;) {
     const problem = await problemOf(atoll, region);
-    if (/(lacks|It has) [1-9]\d* events/.test(problem?.detail ?? '')) return;
+    if (/(is missing|It has) [1-9]\d* events/.test(problem?.detail ?? '')) return;
     if (problem !== undefined && problem.code === undefined)
-      throw new Error(`${region} is ready, and has never said how many events it lacks`);
+      throw new Error(`${region} is ready, and has never said how many events it is missing`);
     await sleep(20);
   }
 }

@@ -18,7 +18,7 @@ const load = {
 export const shopUnderLoad = {
   config: new URL('../../apps/demo/tour/atoll.config.ts', import.meta.url),
   processes: 2,
-  balancer: true,
+  loadBalancer: true,
   // Six processes, their servers and the clients fit on two cores at this rate.
   perSecond: 12,
   load,

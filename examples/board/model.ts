@@ -1,20 +1,20 @@
-/** What service and page share. */
+/** What service and browser share. */
 import type { EntityValue } from '@atoll/schema';
-import type declaration from './atoll.config.js';
+import type schema from './atoll.config.js';
 
-export type Boards = typeof declaration;
+export type Boards = typeof schema;
 export type Card = EntityValue<Boards['entities']['card']>;
-export type Person = (typeof people)[number];
+export type User = (typeof users)[number];
 
-export const people = [
+export const users = [
   { id: 'ada', name: 'Ada', team: 'acme', isAdmin: true },
   { id: 'bob', name: 'Bob', team: 'acme', isAdmin: false },
   { id: 'cleo', name: 'Cleo', team: 'acme', isAdmin: false },
 ];
 
-export const findPerson = (id: unknown) => people.find((person) => person.id === id);
+export const findUser = (id: unknown) => users.find((user) => user.id === id);
 
-export const isOfTeam = (id: unknown, { team }: Person) => String(id).startsWith(`${team}:`);
+export const isOfTeam = (id: unknown, { team }: User) => String(id).startsWith(`${team}:`);
 
 /** Delete and restore each raise `toggles` by one. So regions that do the same step agree on its number. */
 export const isDeleted = ({ toggles }: Card) => (toggles ?? 0) % 2 === 1;

@@ -13,7 +13,7 @@ export default defineAtoll({
   entities: {
     cart: entity({ fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(z.string()) } }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
-    // Strong: of two people who pay or refund one order, in whatever regions, only one is the first.
+    // Strong: of two users who pay or refund one order, in whatever regions, only one is the first.
     order: entity({
       consistency: 'strong',
       fields: {

@@ -15,14 +15,11 @@ const operatorSteps = z.array(
       'revoke',
       'take-out',
       'deploy',
-      'change-members',
+      'change-voters',
       'move',
     ]),
     text: z.string(),
-    command: z
-      .string()
-      .nullable()
-      .meta({ description: 'null for a step that the program `atoll` cannot do' }),
+    command: z.string().nullable().meta({ description: 'null for a step that the `atoll` CLI cannot do' }),
   }),
 );
 
@@ -33,7 +30,7 @@ const unfinishedOperation = z.strictObject({
       'close-region',
       'join-region',
       'revoke-escrow',
-      'change-members',
+      'change-voters',
       'move-type',
       'deploy',
       'add-region',
@@ -42,7 +39,7 @@ const unfinishedOperation = z.strictObject({
     ])
     .meta({
       description:
-        'No region reports the last three: `atoll status` finds them in `members` and `keys` of all regions',
+        'No region reports the last three: `atoll status` finds them in `regions` and `keys` of all regions',
     }),
   subject: z.string().meta({ description: 'The region, type or field that the operation is about' }),
   summary: z.string(),
@@ -81,7 +78,7 @@ export const topology = z
     region: z.string(),
     actor: z.string(),
     process: z.string().meta({ description: 'The process that responds' }),
-    members: z.array(z.string()),
+    regions: z.array(z.string()),
     shards: z.number().int(),
     owned: z.array(z.number().int()).meta({ description: 'Shards of the process that responds' }),
     servedShards: z.number().int().meta({
@@ -110,7 +107,7 @@ export const topology = z
     problem: z.string().nullable().meta({ description: 'Why the process is not ready; null if it is' }),
     state: z.enum(regionStates).meta({
       description:
-        '`checking`: the region looks for evidence that its database lacks nothing; `stopped`: the database lacks commits; `joining`: a new database fetches what it lacks',
+        '`checking`: the region looks for evidence that its database is complete; `stopped`: the database is missing commits; `joining`: a new database fetches the missing events',
     }),
     step: z.enum(standingSteps).nullable().meta({ description: 'The step at which a joining region waits' }),
     waitsFor: z
@@ -144,13 +141,13 @@ export const topology = z
       .array(
         z.strictObject({
           dot: z.string().meta({ description: 'The first event that was not stored: `actor:shard:seq`' }),
-          reason: z.enum(['fork', 'refused', 'unreadable']),
+          reason: z.enum(['fork', 'rejected', 'unreadable']),
           advice: z.string().meta({ description: 'What an operator can do' }),
         }),
       )
       .meta({
         description:
-          'Streams of other regions of which this region stores nothing more: another event with the same number is stored already (`fork`), the event cannot be stored or applied (`refused`), or nothing of it can be read (`unreadable`)',
+          'Streams of other regions of which this region stores nothing more: another event with the same number is stored already (`fork`), the event cannot be stored or applied (`rejected`), or nothing of it can be read (`unreadable`)',
       }),
     problems: z
       .array(
@@ -319,10 +316,10 @@ export type HandoverResponse = z.output<typeof handover>;
 
 const membership = z.strictObject({
   number: z.number().int(),
-  members: z.array(z.strictObject({ region: z.string(), witness: z.boolean() })),
+  voters: z.array(z.strictObject({ region: z.string(), witness: z.boolean() })),
 });
 
-export const members = z
+export const voters = z
   .strictObject({
     region: z.string(),
     ...membership.shape,
@@ -330,7 +327,7 @@ export const members = z
       .array(z.strictObject({ region: z.string(), lastMembership: z.number().int(), retired: z.boolean() }))
       .meta({
         description:
-          'Former members. A former member must keep running until it is retired: it still takes part in votes',
+          'Former voters. A former voter must keep running until it is retired: it still takes part in votes',
       }),
     shards: z.array(
       z.strictObject({
@@ -343,13 +340,13 @@ export const members = z
       }),
     ),
   })
-  .meta({ id: 'Members' });
-export type MembersResponse = z.output<typeof members>;
+  .meta({ id: 'Voters' });
+export type VotersResponse = z.output<typeof voters>;
 
-export const membersChange = z
+export const votersChange = z
   .strictObject({ region: z.string(), applied: z.boolean(), before: membership, after: membership })
-  .meta({ id: 'MembersChange' });
-export type ChangeMembersResponse = z.output<typeof membersChange>;
+  .meta({ id: 'VotersChange' });
+export type ChangeVotersResponse = z.output<typeof votersChange>;
 
 const consistency = z.enum(['eventual', 'strong']);
 
@@ -422,13 +419,13 @@ export const regionJoin = z
       .meta({ description: 'Whether this request gave the region a new identity, or ended its wait' }),
     state: z.enum(['stopped', 'removed', 'joining', 'joined']).meta({
       description:
-        '`stopped`: the region waits for this request; `removed`: it runs, but another region has removed it; `joining`: it fetches what its database lacks; `joined`: it needs nothing',
+        '`stopped`: the region waits for this request; `removed`: it runs, but another region has removed it; `joining`: it fetches what its database is missing; `joined`: it needs nothing',
     }),
     reason: z.string().nullable().meta({ description: 'Why the region does not serve' }),
     missingEvents: z
       .number()
       .int()
-      .meta({ description: 'Events of this region that the others have and its database lacks' }),
+      .meta({ description: 'Events of this region that the others have and its database is missing' }),
     eventsOnlyHere: z.number().int().meta({ description: 'Events that only this database has' }),
   })
   .meta({ id: 'RegionJoin' });
@@ -439,7 +436,7 @@ export const regionRemoval = z
     region: z.string(),
     applied: z.boolean().meta({ description: 'False for a dry run' }),
     removed: z.string().meta({ description: 'The region that is removed' }),
-    state: z.enum(['running', 'member', 'removing', 'removed']).meta({
+    state: z.enum(['running', 'not_removed', 'removing', 'removed']).meta({
       description:
         '`running`: it sends heartbeats, so it cannot be removed; `removing`: until all other regions have removed it too; `removed`: nothing waits for it any more',
     }),
@@ -532,11 +529,11 @@ export type LastVerificationResponse = z.output<typeof lastVerification>;
 export const repair = z
   .strictObject({
     region: z.string(),
-    state: z.enum(['sound', 'repairable', 'repaired', 'refused']).meta({
+    state: z.enum(['sound', 'repairable', 'repaired', 'rejected']).meta({
       description: '`sound`: nothing is wrong in this region; `repairable`: the result of a dry run',
     }),
     events: z.number().int().meta({ description: 'Events that were restored, or would be' }),
-    reason: z.string().nullable().meta({ description: 'Why the repair is refused' }),
+    reason: z.string().nullable().meta({ description: 'Why the repair is rejected' }),
   })
   .meta({ id: 'Repair' });
 export type RepairResponse = z.output<typeof repair>;
@@ -554,7 +551,7 @@ export type ErasureResponse = z.output<typeof erasure>;
 export const erasures = z
   .strictObject({
     region: z.string(),
-    members: z.array(z.string()).meta({ description: 'All regions. Each of them has to apply an erasure' }),
+    regions: z.array(z.string()).meta({ description: 'All regions. Each of them has to apply an erasure' }),
     erasures: z.array(
       z.strictObject({
         dot: z.string(),

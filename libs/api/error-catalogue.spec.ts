@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { errorCatalogue, grpcStatusNumbers } from './error-catalogue.js';
-import { renderErrorsPage } from './errors-page.js';
+import { renderErrorsReference } from './errors-reference.js';
 
 describe('the error catalogue', () => {
   it('generates docs/reference/errors.md', async () => {
-    await expect(renderErrorsPage()).toMatchFileSnapshot('../../docs/reference/errors.md');
+    await expect(renderErrorsReference()).toMatchFileSnapshot('../../docs/reference/errors.md');
   });
 
   it('gives every code an HTTP error status and a valid gRPC status', () => {

@@ -40,7 +40,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'The request is malformed',
     meaning:
-      'The body is not JSON, lacks a required key or has an unknown one, or a header or query parameter cannot be read. Unknown keys include timestamps: clients cannot set them. Nothing was written.',
+      'The body is not JSON, a required key is missing, a key is unknown, or a header or query parameter cannot be read. Unknown keys include timestamps: clients cannot set them. Nothing was written.',
     whatToDo: 'Correct what `detail` and `errors` name. The same request fails again.',
   },
   unknown_type: {
@@ -75,7 +75,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'Two regions run releases that declare the field with different merge policies. All other fields can be written. Nothing was written.',
     whatToDo:
-      'Deploy the same declaration of the field in both regions: see [rolling deploys](../operating/deploys.md). Then send the request again.',
+      'Declare the field in the same way in both regions: see [rolling deploys](../operating/deploys.md). Then send the request again.',
   },
   unknown_operation: {
     httpStatus: 422,
@@ -88,9 +88,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   invalid_value: {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
-    title: 'A value does not fit its schema',
+    title: 'A value does not fit its value schema',
     meaning:
-      'The declared schema or the merge policy rejects a value, or a string contains U+0000 or a lone surrogate. Nothing was written.',
+      'The value schema or the merge policy rejects a value, or a string contains U+0000 or a lone surrogate. Nothing was written.',
     whatToDo: 'Correct the value at the path that `errors` gives.',
   },
   out_of_range: {
@@ -106,7 +106,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The write must name the version that it is based on',
     meaning:
-      'The field has several concurrent values (siblings). A write must name the version that its writer read, because it replaces only the siblings of that version. To resolve a conflict, the version is necessary only if the field has values besides the two of the conflict; `errors` lists them. The version in the answer to a write is refused if it covers values that its client has not read. Nothing was written.',
+      'The field has several concurrent values (siblings). A write must name the version that its writer read, because it replaces only the siblings of that version. To resolve a conflict, the version is necessary only if the field has values besides the two of the conflict; `errors` lists them. The version in the answer to a write is rejected if it covers values that its client has not read. Nothing was written.',
     whatToDo: 'Read the entity, choose a value, and write with `observed` set to the `ETag` of that read.',
   },
   precondition_failed: {
@@ -114,7 +114,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'A precondition does not hold',
     meaning:
-      'The entity does not have a version that `If-Match` names, it exists although `If-None-Match` is `*`, or a precondition of a merge policy does not hold. The leader of the shard checks strong types, and there `observed` counts as well. Commands of operators fail with this code if the state of the system does not allow them. Nothing was written.',
+      'The entity does not have a version that `If-Match` names, it exists although `If-None-Match` is `*`, or a precondition of a merge policy does not hold. The leader of the shard checks strong types, and there `observed` counts as well. Commands of operators fail with this code if the state of the deployment does not allow them. Nothing was written.',
     whatToDo:
       'Read the entity again, decide again, and write with the new `ETag`. For a command of an operator, `detail` says what has to be changed first.',
   },
@@ -134,7 +134,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning: 'Two parts of an atomic change name the same entity. Nothing was written.',
     whatToDo: 'Put all operations on one entity into one part. They are applied in order.',
   },
-  insufficient_rights: {
+  insufficient_escrow: {
     httpStatus: 409,
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'This region does not hold enough of the bounded counter',
@@ -190,7 +190,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The mutation id was issued for another region',
     meaning:
-      'A bounded counter with an escrow lease accepts only commands whose mutation id names the region that executes them. Otherwise two regions could execute the same command, and a revocation of one copy would discard both. Nothing was written.',
+      'A bounded counter with an escrow lease accepts only commands whose mutation id names the region that executes them. Otherwise two regions could execute the same command, and a revocation of one attempt would discard both. Nothing was written.',
     whatToDo:
       'Send the command to the region that its mutation id names. If it is certain that it had no effect there, send it here with a new mutation id.',
   },
@@ -236,19 +236,20 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     whatToDo:
       'Take the `dot` from the history of the entity. Send the session token of the write, so that the region waits for it.',
   },
-  history_deleted: {
+  history_compacted: {
     httpStatus: 410,
     grpcStatus: 'OUT_OF_RANGE',
-    title: 'The history was deleted',
+    title: 'The history was compacted',
     meaning:
-      'This region has deleted events that the earlier value needs. The detail says how far back it can be read.',
+      'This region has compacted events that the earlier value needs. The detail says how far back it can be read.',
     whatToDo: 'Choose a later time or event, or ask a region that keeps a longer history.',
   },
   position_expired: {
     httpStatus: 410,
     grpcStatus: 'OUT_OF_RANGE',
     title: 'The position has expired',
-    meaning: 'This region has deleted changes after the position, so a feed from there would lack them.',
+    meaning:
+      'This region has compacted changes after the position, so a feed from there would be missing them.',
     whatToDo:
       'Create a barrier, list the entities with `deleted=true`, and follow the changes after the barrier.',
   },
@@ -305,7 +306,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     httpStatus: 400,
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'The session token is invalid',
-    meaning: 'The session token is malformed, was altered, or was not issued by a region of this system.',
+    meaning: 'The session token is malformed, was altered, or was not issued by a region of this deployment.',
     whatToDo: 'Send the token exactly as the last response returned it, or send none to start a new session.',
   },
   session_lost_writes: {
@@ -347,7 +348,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'This region is staler than the read allows',
     meaning:
-      'The read asked for `bounded` staleness, and this region may lack changes that are older than the bound. With `else=refuse` the read fails at once, with `else=redirect` if no other region is fresh enough, and with `else=fetch` if the missing changes did not arrive within `Atoll-Max-Wait`. `stalenessMs` gives the staleness that the read would have had.',
+      'The read asked for `bounded` staleness, and this region may be missing changes that are older than the bound. With `else=reject` the read fails at once, with `else=redirect` if no other region is fresh enough, and with `else=fetch` if the missing changes did not arrive within `Atoll-Max-Wait`. `stalenessMs` gives the staleness that the read would have had.',
     whatToDo:
       'Retry, allow a larger bound, use another region, or read at level `eventual` and check the staleness of the response.',
   },
@@ -422,7 +423,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'No majority of the regions can be reached',
     meaning:
-      'The leader of the shard, or the region that campaigns to become leader, cannot reach a majority of the members. No strong operation can be decided or read. Nothing was written.',
+      'The leader of the shard, or the region that campaigns to become leader, cannot reach a majority of the voters. No strong operation can be decided or read. Nothing was written.',
     whatToDo:
       'Retry with the same mutation id when the regions are connected again, or use a weaker consistency level.',
   },
@@ -456,9 +457,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'The database of the region was replaced, or has lost events',
     meaning:
-      'The database lacks events of this region: it is empty, was restored, or was promoted from a standby that lagged behind. The region would answer as if this data had never existed, and use the numbers of these events again, so it serves nothing. Nothing was written.',
+      'The database is missing events of this region: it is empty, was restored, or was promoted from a standby that lagged behind. The region would answer as if this data had never existed, and use the numbers of these events again, so it serves nothing. Nothing was written.',
     whatToDo:
-      'Use another region. Operators: connect the region to the database that has all of its events. If that is lost, run `atoll region join`. To give up the data of all regions and start anew, stop all regions, and give each a new database and a new `ATOLL_SYSTEM`.',
+      'Use another region. Operators: connect the region to the database that has all of its events. If that is lost, run `atoll region join`. To give up the data of all regions and start anew, stop all regions, and give each a new database and a new `ATOLL_DEPLOYMENT`.',
   },
   clock_out_of_bounds: {
     httpStatus: 503,
@@ -496,11 +497,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   wrong_region: {
     httpStatus: 421,
     grpcStatus: 'FAILED_PRECONDITION',
-    title: 'The address leads to another region or system',
+    title: 'The address leads to another region or deployment',
     meaning:
-      'The request names a region in `Atoll-Expect-Region`, or a system in `Atoll-Expect-System`, and another one has received it. The client and the command line send both. Nothing was written.',
+      'The request names a region in `Atoll-Expect-Region`, or a deployment in `Atoll-Expect-Deployment`, and another one has received it. The client and the command line send both. Nothing was written.',
     whatToDo:
-      'Correct the address of the region: in `ATOLL_ENDPOINTS`, in the option `regions` of the client, or in the balancer.',
+      'Correct the address of the region: in `ATOLL_ENDPOINTS`, in the option `regions` of the client, or in the load balancer.',
   },
   internal: {
     httpStatus: 500,

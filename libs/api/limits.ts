@@ -17,7 +17,7 @@ export const batchChangesMax = 500;
 /** Ids of one `get`: one database round trip, and a response of a few megabytes at most. */
 export const getManyIdsMax = 500;
 /**
- * Array elements and object members in the JSON of one request, at all levels: 500 for each change of the largest batch.
+ * Array elements and object properties in the JSON of one request, at all levels: 500 for each change of the largest batch.
  * Reading so many takes tens of milliseconds, during which the process serves no other request.
  */
 export const jsonValuesMax = 250_000;
@@ -68,9 +68,9 @@ export const handlingGraceMillis = 2_000;
 export const feedClientsMax = 256;
 /** Interval of comments in an idle feed, which keep proxies from closing the connection. */
 export const feedHeartbeatMillis = 10_000;
-/** Larger values are left out of gRPC notices. Clients receive messages of up to 4 MiB by default. */
+/** Larger values are left out of gRPC notifications. Clients receive messages of up to 4 MiB by default. */
 export const feedValueBytesMax = 3 * 1024 * 1024;
-/** Unsent bytes of one gRPC feed. A single larger notice may exceed it. */
+/** Unsent bytes of one gRPC feed. A single larger notification may exceed it. */
 export const feedBufferBytesMax = 256 * 1024;
 /** A feed is closed if its client reads nothing for this long. The client resumes from its last position. */
 export const feedStallMillisMax = 30_000;

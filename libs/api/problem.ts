@@ -14,8 +14,8 @@ export interface Problem {
   readonly requestId: string;
   readonly region: string;
   readonly errors: readonly FieldError[];
-  /** Further members of some codes: `not_found` has `seen`, `version` and `session`. */
-  readonly [member: string]: Json | readonly FieldError[];
+  /** Further properties of some codes: `not_found` has `seen`, `version` and `session`. */
+  readonly [property: string]: Json | readonly FieldError[];
 }
 
 export const problemMediaType = 'application/problem+json';
@@ -36,6 +36,6 @@ export function problemOf(
     requestId: where.requestId,
     region: where.region,
     errors: error.fields,
-    ...error.members,
+    ...error.properties,
   };
 }

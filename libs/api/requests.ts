@@ -148,7 +148,7 @@ export const getManyRequest = z
       .optional()
       .meta({
         description:
-          'For one id: text fields, each with the Yjs state vector of the client as base64, or "" if it has no document. The answer has what the client lacks',
+          'For one id: text fields, each with the Yjs state vector of the client as base64, or "" if it has no document. The answer has what the client is missing',
         example: { body: '' },
       }),
   })
@@ -164,7 +164,7 @@ export const resolveRequest = z
   .meta({
     id: 'ResolveRequest',
     description:
-      'The change that resolves the conflict. Without `observed`, it replaces both sides of the conflict, and is refused if the field has further values.',
+      'The change that resolves the conflict. Without `observed`, it replaces both sides of the conflict, and is rejected if the field has further values.',
   });
 
 /** In a path or query, numbers arrive as text. */
@@ -241,7 +241,7 @@ const time = z.iso
     error: 'It must be a time with a zone, such as 2026-03-01T14:30:00Z. In a URL, write + as %2B.',
   })
   .meta({ example: '2026-03-01T14:30:00Z' });
-export const pastQuery = z
+export const pointInTimeQuery = z
   .strictObject({
     at: time.optional().meta({ description: 'After the applied events with a timestamp up to this time' }),
     before: text(256)
@@ -253,7 +253,7 @@ export const pastQuery = z
     message: 'Give either at or before.',
     path: ['at'],
   });
-export type PastQuery = z.output<typeof pastQuery>;
+export type PointInTimeQuery = z.output<typeof pointInTimeQuery>;
 export const changedRequest = z
   .strictObject({
     since: time.meta({ description: 'The first moment of the period' }),
@@ -272,7 +272,7 @@ export const changedRequest = z
   })
   .meta({ id: 'ChangedRequest' });
 export type ChangedRequest = z.output<typeof changedRequest>;
-const conflictDecision = z.enum(['person', 'rule']);
+const conflictDecision = z.enum(['user', 'rule']);
 export type ConflictDecision = z.output<typeof conflictDecision>;
 export const conflictsQuery = z
   .strictObject({
@@ -284,7 +284,7 @@ export const conflictsQuery = z
       .meta({ description: 'A field, or `*` for deletes; needs `type` and `unresolved`' }),
     decision: conflictDecision.optional().meta({
       description:
-        'Who decides: a `person`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`; needs `unresolved`',
+        'Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`; needs `unresolved`',
     }),
     unresolved: flag,
     after: pageOfRegion,
@@ -308,11 +308,14 @@ export const changesQuery = z
     id: entityId.optional().meta({ description: 'Only changes of this entity; needs `type`' }),
     after: z.string().min(1).max(tokenLengthMax).optional().meta({
       description:
-        'Position of a notice, or the token of a barrier, from any region: the feed resumes after it. `beginning`: it starts at the first event. Without it, the feed starts now',
+        'Position of a notification, or the token of a barrier, from any region: the feed resumes after it. `beginning`: it starts at the first event. Without it, the feed starts now',
     }),
     values: boolean
       .optional()
-      .meta({ type: 'boolean', description: 'With false, each notice has the value null. Default: true' }),
+      .meta({
+        type: 'boolean',
+        description: 'With false, each notification has the value null. Default: true',
+      }),
   })
   .refine(({ type, id }) => id === undefined || type !== undefined, {
     message: 'id needs type.',
@@ -333,7 +336,7 @@ export const handoverRequest = z
   })
   .meta({ id: 'HandoverRequest' });
 export type HandoverRequest = z.output<typeof handoverRequest>;
-export const membersRequest = z
+export const votersRequest = z
   .strictObject({
     change: z.enum(['add', 'remove']),
     region: z.string().min(1).max(64),
@@ -343,7 +346,7 @@ export const membersRequest = z
       .meta({ description: 'Add the region as a witness: it stores and votes, but never becomes leader' }),
     stopped: z.boolean().optional().meta({
       description:
-        'Confirms that all processes of the removed region are stopped for good or destroyed, so that it need not agree. Only with two members',
+        'Confirms that all processes of the removed region are stopped for good or destroyed, so that it need not agree. Only with two voters',
     }),
     dryRun,
   })
@@ -355,8 +358,8 @@ export const membersRequest = z
     path: ['stopped'],
     error: '`stopped` is allowed only with `change: remove`.',
   })
-  .meta({ id: 'MembersRequest' });
-export type MembersRequest = z.output<typeof membersRequest>;
+  .meta({ id: 'VotersRequest' });
+export type VotersRequest = z.output<typeof votersRequest>;
 export const moveTypeRequest = z
   .strictObject({
     to: z.enum(['strong', 'eventual']),
@@ -388,7 +391,7 @@ export const repairRequest = z
       .min(1)
       .max(64)
       .optional()
-      .meta({ description: 'The region to trust where no hash proves an event or a base' }),
+      .meta({ description: 'The region to trust where no hash proves an event or a base snapshot' }),
     dryRun,
   })
   .meta({ id: 'RepairRequest' });

@@ -36,10 +36,11 @@ export const entity = z
     value: z.record(z.string(), json),
     version,
     seen: vector,
-    conflicts: z.array(z.string()).meta({ description: 'Ids of open conflicts that a person must resolve' }),
+    conflicts: z.array(z.string()).meta({ description: 'Ids of open conflicts that a user must resolve' }),
     quarantined: z.boolean().meta({ description: 'An event of the entity is stored but cannot be applied' }),
     stalenessMs: z.number().int().nullable().meta({
-      description: 'Upper bound on the age of changes that the value lacks, in milliseconds; null if unknown',
+      description:
+        'Upper bound on the age of changes that the value is missing, in milliseconds; null if unknown',
     }),
     erasureVersion: z.string().optional().meta({
       description:
@@ -69,7 +70,7 @@ const listed = entity
         z.strictObject({
           update: z
             .string()
-            .meta({ description: 'What the client lacks: a Yjs update (version 1), as base64' }),
+            .meta({ description: 'What the client is missing: a Yjs update (version 1), as base64' }),
           stateVector: z.string().meta({ description: 'Of the text in this region, as base64' }),
         }),
       )
@@ -215,9 +216,9 @@ export const history = z
         .meta({ id: 'HistoryEntry' }),
     ),
     next: z.string().nullable().meta({ description: '`after` of the next page; null after the last page' }),
-    deletedUntil: z.string().nullable().meta({
+    compactedUntil: z.string().nullable().meta({
       description:
-        'Events up to this time may be missing, because they were deleted or erased; null if none were',
+        'Events up to this time may be missing, because they were compacted or erased; null if none were',
     }),
     region,
   })
@@ -344,7 +345,7 @@ export const conflictSummary = z
       z.strictObject({
         type,
         field: z.string().meta({ description: '`*` for deletes' }),
-        decision: z.enum(['person', 'rule']).meta({ description: 'Who decides, as in `GET /v1/conflicts`' }),
+        decision: z.enum(['user', 'rule']).meta({ description: 'Who decides, as in `GET /v1/conflicts`' }),
         conflicts: z
           .number()
           .int()
@@ -379,7 +380,7 @@ export const writeStatus = z
     state: writeState,
     type,
     id,
-    copies: z.array(z.strictObject({ dot, region: z.string(), state: writeState })),
+    attempts: z.array(z.strictObject({ dot, region: z.string(), state: writeState })),
     note: z.string().nullable(),
     region,
   })
@@ -400,9 +401,9 @@ export const barrierState = z
   })
   .meta({ id: 'BarrierState' });
 
-export const notice = z
+export const changeNotification = z
   .strictObject({
-    position: z.string().meta({ description: 'A feed resumes after this notice, in any region' }),
+    position: z.string().meta({ description: 'A feed resumes after this notification, in any region' }),
     type,
     id,
     value: z.record(z.string(), json).nullable().meta({
@@ -422,8 +423,8 @@ export const notice = z
     dot,
     time,
   })
-  .meta({ id: 'Notice' });
-export type NoticeResponse = z.output<typeof notice>;
+  .meta({ id: 'ChangeNotification' });
+export type ChangeNotificationResponse = z.output<typeof changeNotification>;
 
 export const entityTypes = z
   .strictObject({

@@ -27,7 +27,7 @@ describe('the types of the client', () => {
     expectTypeOf<keyof types.ConflictPage>().toExtend<keyof Response<'conflicts'>>();
     expectTypeOf<Response<'writeStatus'>>().toExtend<types.WriteStatus>();
     expectTypeOf<Response<'barrierState'>>().toExtend<types.BarrierState>();
-    expectTypeOf<keyof types.Notice>().toExtend<keyof responses.NoticeResponse>();
+    expectTypeOf<keyof types.ChangeNotification>().toExtend<keyof responses.ChangeNotificationResponse>();
     expectTypeOf<keyof types.EntityTypeDescription>().toExtend<
       keyof responses.EntityTypesResponse['types'][number]
     >();

@@ -92,7 +92,7 @@ export interface TransactionResult {
   readonly session: string;
 }
 
-/** A write that is stored, but not yet confirmed by the requested number of regions: members of the problem `acks_incomplete`. */
+/** A write that is stored, but not yet confirmed by the requested number of regions: properties of the problem `acks_incomplete`. */
 export interface IncompleteWrite {
   readonly mutationId: string;
   readonly dot: string;
@@ -131,7 +131,7 @@ export interface Problem {
 }
 
 export interface TextDifference {
-  /** What the client's document lacks: a Yjs update (version 1), as base64. */
+  /** What the client's document is missing: a Yjs update (version 1), as base64. */
   readonly update: string;
   /** Of the text in the region, as base64. */
   readonly stateVector: string;
@@ -143,7 +143,7 @@ export interface ListedEntity extends EntityRef {
   readonly value: JsonObject | null;
   readonly version: string;
   readonly seen: Seen;
-  /** Ids of open conflicts that a person must resolve. */
+  /** Ids of open conflicts that a user must resolve. */
   readonly conflicts: readonly string[];
   /** True if an event of the entity is stored but cannot be applied. */
   readonly quarantined: boolean;
@@ -153,7 +153,7 @@ export interface ListedEntity extends EntityRef {
   readonly erasureVersion?: string | undefined;
   /** The text fields that the read named, also if `value` is `null`. */
   readonly texts?: Readonly<Record<string, TextDifference>> | undefined;
-  /** Upper bound on the age of changes that `value` lacks, in milliseconds; `null` if unknown. */
+  /** Upper bound on the age of changes that `value` is missing, in milliseconds; `null` if unknown. */
   readonly stalenessMs: number | null;
   /** Epoch of the leader that responded; only for strong reads. */
   readonly epoch?: string | undefined;
@@ -230,8 +230,8 @@ export interface HistoryPage extends EntityRef {
   readonly entries: readonly HistoryEntry[];
   /** `after` of the next page; `null` after the last page. */
   readonly next: string | null;
-  /** Events up to this time may be missing, because they were deleted or erased. `null` if none were. */
-  readonly deletedUntil: string | null;
+  /** Events up to this time may be missing, because they were compacted or erased. `null` if none were. */
+  readonly compactedUntil: string | null;
 }
 
 /**
@@ -328,7 +328,7 @@ export interface ConflictCount {
   /** `*` for deletes. */
   readonly field: string;
   /** Who decides, as in `ConflictQuery`. */
-  readonly decision: 'person' | 'rule';
+  readonly decision: 'user' | 'rule';
   /** At most 200 000: the newest ones. */
   readonly conflicts: number;
   /** The entities of these conflicts. */
@@ -343,10 +343,10 @@ export interface ConflictQuery {
   /** A field, or `*` for deletes; needs `type` and `unresolved`. */
   readonly field?: string | undefined;
   /**
-   * Who decides: a `person`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. Needs
+   * Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. Needs
    * `unresolved`.
    */
-  readonly decision?: 'person' | 'rule' | undefined;
+  readonly decision?: 'user' | 'rule' | undefined;
   readonly unresolved?: boolean | undefined;
   /** `next` of the previous page, in the same region. */
   readonly after?: string | undefined;
@@ -367,7 +367,7 @@ export type WriteState =
 export interface WriteStatus extends EntityRef {
   readonly mutationId: string;
   readonly state: WriteState;
-  readonly copies: readonly { readonly dot: string; readonly region: string; readonly state: WriteState }[];
+  readonly attempts: readonly { readonly dot: string; readonly region: string; readonly state: WriteState }[];
   /** The note of the change. */
   readonly note: string | null;
 }
@@ -380,8 +380,8 @@ export interface BarrierState {
 }
 
 /** One entry of the changes feed. */
-export interface Notice extends EntityRef {
-  /** A feed resumes after this notice, in any region. */
+export interface ChangeNotification extends EntityRef {
+  /** A feed resumes after this notification, in any region. */
   readonly position: string;
   /** `null` after a delete, and in a feed without values. */
   readonly value: JsonObject | null;

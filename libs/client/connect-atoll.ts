@@ -11,8 +11,8 @@ export interface AtollOptions {
   readonly regions: Readonly<Record<string, string>>;
   /** This region is asked first. The others are asked in their order when it is down. */
   readonly nearest: string;
-  /** `ATOLL_SYSTEM` of the regions. Another system refuses the requests. Default: the system that responds first. */
-  readonly system?: string | undefined;
+  /** `ATOLL_DEPLOYMENT` of the regions. Another deployment rejects the requests. Default: the deployment that responds first. */
+  readonly deployment?: string | undefined;
   /** Access token, if the regions require one. */
   readonly token?: string | undefined;
   /**
@@ -20,7 +20,7 @@ export interface AtollOptions {
    * the region counts as down, and the call is sent to the next one. In milliseconds; default 300.
    */
   readonly connectMillis?: number;
-  /** A call is repeated until this time, in milliseconds. Default 15 000: longer than a strong type needs to find a new leader. */
+  /** A call is retried until this time, in milliseconds. Default 15 000: longer than a strong type needs to find a new leader. */
   readonly timeoutMillis?: number;
   /**
    * Whether a call for an entity goes to the process that owns it, where the client can reach that. With `false`, all calls go to
@@ -29,10 +29,10 @@ export interface AtollOptions {
   readonly direct?: boolean;
 }
 
-/** One client for all regions. `D` is the type of the declaration: `connectAtoll<typeof declaration>(…)`. */
-export interface AtollClient<D = unknown> {
-  /** Start one for each request or person. */
-  session(options?: SessionOptions): Session<D>;
+/** One client for all regions. `S` is the type of the schema: `connectAtoll<typeof schema>(…)`. */
+export interface AtollClient<S = unknown> {
+  /** Start one for each request or user. */
+  session(options?: SessionOptions): Session<S>;
   /**
    * A token for everything that the nearest serving region has stored. As the `token` of a session, reads in every region wait
    * for all of it. As `after` of `follow`, it is the position "now".
@@ -49,7 +49,7 @@ const timeoutMillisDefault = 15_000;
 const refreshMillisDefault = 60_000;
 
 /** Creates the client of a process. It sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
-export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D> {
+export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S> {
   const { regions: urls, nearest, token, direct = true, connectMillis = connectMillisDefault } = options;
   if (urls[nearest] === undefined) {
     const known = Object.keys(urls).join(', ');
@@ -59,11 +59,11 @@ export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D>
     if (!/^https?:$/.test(protocolOf(url)))
       throw invalid(`the address of region ${region} is not a URL like http://atoll.${region}:7410: ${url}`);
   }
-  const system = { name: options.system };
+  const deployment = { name: options.deployment };
   const regions = Object.entries(urls).map(([region, url]) =>
     createRegionClient({
       region,
-      system,
+      deployment,
       url,
       ...(token !== undefined && { token }),
       ...(direct && { direct: { connectMillis } }),
@@ -73,7 +73,7 @@ export function connectAtoll<D = unknown>(options: AtollOptions): AtollClient<D>
 }
 
 /** Makes one client of the clients of single regions. Its `close` closes them. */
-export function combineRegions<D>(
+export function combineRegions<S>(
   regions: readonly RegionClient[],
   {
     nearest,
@@ -81,15 +81,15 @@ export function combineRegions<D>(
     timeoutMillis = timeoutMillisDefault,
     refreshMillis = refreshMillisDefault,
     clock = systemClock,
-  }: Omit<AtollOptions, 'regions' | 'system' | 'token' | 'direct'> &
+  }: Omit<AtollOptions, 'regions' | 'deployment' | 'token' | 'direct'> &
     Partial<Pick<ClientContext, 'refreshMillis'>> & { readonly clock?: Clock },
-): AtollClient<D> {
+): AtollClient<S> {
   const byDistance = regions.toSorted((a, b) => Number(b.region === nearest) - Number(a.region === nearest));
   const failover = new Failover(byDistance, { connectMillis, timeoutMillis }, clock);
   const feeds = new SharedFeeds(failover);
   const context: ClientContext = { failover, feeds, refreshMillis };
-  const client: AtollClient<D> = {
-    session: (options) => createSession<D>(context, options),
+  const client: AtollClient<S> = {
+    session: (options) => createSession<S>(context, options),
     barrier: () => failover.call((region, signal) => region.barrier({ signal })),
     async isReady() {
       const ready = await Promise.all(byDistance.map((region) => failover.check(region)));

@@ -12,7 +12,7 @@ export type ClientErrorCode =
   | 'unvalidated_input';
 
 export interface AtollErrorOptions extends ErrorOptions {
-  /** True if the same request can succeed later. A write is repeated with the same idempotency key. */
+  /** True if the same request can succeed later. A write is retried with the same idempotency key. */
   readonly retryable: boolean;
   /** Names the request in the logs of the region. */
   readonly requestId?: string | undefined;
@@ -42,7 +42,7 @@ export class AtollError extends Error {
 }
 
 /** The region responded with an error. The request was not executed, unless an earlier attempt was. */
-export class RequestRefused extends AtollError {
+export class RequestRejected extends AtollError {
   constructor(readonly problem: Problem) {
     const { code, detail, retryable, requestId, region } = problem;
     super(code as ErrorCode, `${code}: ${detail}`, { retryable, requestId, region });
@@ -51,7 +51,7 @@ export class RequestRefused extends AtollError {
 
 /** No response arrived. If `wasSent` is true, a write may have been executed. */
 export class NoResponse extends AtollError {
-  /** The HTTP status with which a balancer or a proxy has responded in place of the region. */
+  /** The HTTP status with which a load balancer or a proxy has responded in place of the region. */
   readonly proxyStatus: number | undefined;
 
   constructor(
@@ -67,11 +67,11 @@ export class NoResponse extends AtollError {
 
 /** Details of a write that failed with `acks_incomplete`, which is stored nevertheless; `undefined` for other errors. */
 export function incompleteWrite(error: unknown): IncompleteWrite | undefined {
-  if (!(error instanceof RequestRefused) || error.code !== 'acks_incomplete') return undefined;
+  if (!(error instanceof RequestRejected) || error.code !== 'acks_incomplete') return undefined;
   return error.problem as Problem & IncompleteWrite;
 }
 
-/** Whether a balancer has responded that it has no process for the request, or has lost the connection to it. */
+/** Whether a load balancer has responded that it has no process for the request, or has lost the connection to it. */
 export function isBadGateway({ proxyStatus }: NoResponse): boolean {
   return proxyStatus === 502 || proxyStatus === 503;
 }

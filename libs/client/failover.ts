@@ -1,5 +1,5 @@
 import { sleep, type Clock } from './clock.js';
-import { RequestRefused, type AtollError } from './errors.js';
+import { RequestRejected, type AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import { decideRetry, noAttempts, showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { backoffMillis, classifyFailure } from './retry.js';
@@ -10,7 +10,7 @@ const probeIntervalMillis = 1_000;
 
 /**
  * Limits how often calls are sent again while regions are overloaded, as the retry throttling of gRPC does: a call that was sent
- * in vain takes a token, and one that succeeds returns a tenth. So repeated calls add at most a tenth to the load.
+ * in vain takes a token, and one that succeeds returns a tenth. So retries add at most a tenth to the load.
  */
 class RetryBudget {
   /** All calls on the connections to two lost regions (64 each) can move to another one at once. */
@@ -106,10 +106,10 @@ export class Failover {
   }
 
   /**
-   * Repeats a call, in other regions too, until it succeeds or `decideRetry` ends it.
+   * Retries a call, in other regions too, until it succeeds or `decideRetry` ends it.
    *
    * @param send must have the same effect however often and wherever it is sent
-   * @throws AtollError the last error at the deadline; `overloaded` when too many calls were repeated
+   * @throws AtollError the last error at the deadline; `overloaded` when too many calls were retried
    */
   async call<T>(
     send: (region: RegionClient, signal: AbortSignal) => Promise<T>,
@@ -172,7 +172,7 @@ export class Failover {
     try {
       isReady = await target.client.isReady(this.options.connectMillis);
     } catch (error) {
-      if (!(error instanceof RequestRefused)) throw error;
+      if (!(error instanceof RequestRejected)) throw error;
       // The address is wrong. The next call reports that.
       target.isDown = false;
       return false;
@@ -203,7 +203,7 @@ export class Failover {
 
   /**
    * Ends a call whose region has stopped to respond, also to health requests. While no region responds, or too many calls were
-   * repeated, the call stays where it is: all may be slow under load, and would get it again and again.
+   * retried, the call stays where it is: all may be slow under load, and would get it again and again.
    *
    * @throws NoResponse
    */

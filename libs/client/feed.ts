@@ -1,30 +1,30 @@
 import type { IncomingMessage } from 'node:http';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { NoResponse, RequestRefused } from './errors.js';
+import { NoResponse, RequestRejected } from './errors.js';
 import type { HttpCall, HttpConnection } from './http-connection.js';
-import type { Notice, Problem } from '@atoll/api/types.js';
+import type { ChangeNotification, Problem } from '@atoll/api/types.js';
 
 export interface FeedQuery {
   readonly type?: string | undefined;
   /** Only changes of this entity; needs `type`. */
   readonly id?: string | undefined;
-  /** Position of the last processed notice, a session token, or the token of a barrier, from any region; or `beginning`. Absent: the feed starts now. */
+  /** Position of the last processed notification, a session token, or the token of a barrier, from any region; or `beginning`. Absent: the feed starts now. */
   readonly after?: string | undefined;
-  /** With false, each notice has the value `null`; its `cause` still says if the entity is deleted. Default: true. */
+  /** With false, each notification has the value `null`; its `cause` still says if the entity is deleted. Default: true. */
   readonly values?: boolean | undefined;
 }
 
 /**
- * The notices of a running change feed, to be read once. It ends when it is stopped or the connection breaks; the reader then
- * resumes it with a new feed. Notices are read from the connection only as fast as the reader takes them.
+ * The notifications of a running change feed, to be read once. It ends when it is stopped or the connection breaks; the reader then
+ * resumes it with a new feed. Notifications are read from the connection only as fast as the reader takes them.
  */
-export interface Feed extends AsyncIterable<Notice> {
-  /** Where the feed began. A new feed can resume here, in any region, until there is a notice with a later position. */
+export interface Feed extends AsyncIterable<ChangeNotification> {
+  /** Where the feed began. A new feed can resume here, in any region, until there is a notification with a later position. */
   readonly start: string;
   stop(): void;
 }
 
-/** Resolves when the feed has started. @throws RequestRefused, NoResponse; so does reading the feed */
+/** Resolves when the feed has started. @throws RequestRejected, NoResponse; so does reading the feed */
 export async function openFeed(
   connection: HttpConnection,
   query: FeedQuery,
@@ -49,7 +49,8 @@ export async function openFeed(
     start: first.value.id,
     stop: () => void stream.destroy(),
     async *[Symbol.asyncIterator]() {
-      for await (const { data } of events) if (data !== undefined) yield parseJson(data) as Notice;
+      for await (const { data } of events)
+        if (data !== undefined) yield parseJson(data) as ChangeNotification;
     },
   };
 }
@@ -64,11 +65,11 @@ export async function errorOfStream(stream: IncomingMessage, name: string): Prom
   );
 }
 
-function problemIn(text: string): RequestRefused | undefined {
+function problemIn(text: string): RequestRejected | undefined {
   try {
     const problem = parseJson(text) as Problem | null;
     const isProblem = typeof problem?.code === 'string' && typeof problem.retryable === 'boolean';
-    return isProblem ? new RequestRefused(problem) : undefined;
+    return isProblem ? new RequestRejected(problem) : undefined;
   } catch {
     return undefined;
   }
@@ -80,7 +81,7 @@ interface StreamEvent {
   readonly data?: string | undefined;
 }
 
-/** The events of a stream, without comments. @throws RequestRefused for an event `problem` */
+/** The events of a stream, without comments. @throws RequestRejected for an event `problem` */
 async function* eventsOf(stream: IncomingMessage): AsyncGenerator<StreamEvent> {
   let rest = '';
   stream.setEncoding('utf8');
@@ -97,7 +98,7 @@ async function* eventsOf(stream: IncomingMessage): AsyncGenerator<StreamEvent> {
     }
   } catch (error) {
     // A stopped feed and a broken connection are normal ends.
-    if (error instanceof RequestRefused || !stream.destroyed) throw error;
+    if (error instanceof RequestRejected || !stream.destroyed) throw error;
   }
 }
 

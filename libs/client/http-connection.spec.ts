@@ -2,12 +2,12 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { NoResponse, RequestRefused } from './errors.js';
+import { NoResponse, RequestRejected } from './errors.js';
 import { connectHttp } from './http-connection.js';
 
-/** Responds with the path, as region us of the system that the first part of the path names. */
+/** Responds with the path, as region us of the deployment that the first part of the path names. */
 const server = createServer(({ url = '' }, response) => {
-  response.writeHead(200, { 'atoll-region': 'us', 'atoll-system': url.split('/')[1] }).end(url);
+  response.writeHead(200, { 'atoll-region': 'us', 'atoll-deployment': url.split('/')[1] }).end(url);
 });
 let port: number;
 beforeAll(async () => {
@@ -31,15 +31,20 @@ describe('connectHttp', () => {
     connection.close();
   });
 
-  it('keeps to the system that responds first, and to its region', async () => {
-    const system = {};
+  it('keeps to the deployment that responds first, and to its region', async () => {
+    const deployment = {};
     const callAs = (region: string, name: string) => {
-      const connection = connectHttp(`http://127.0.0.1:${port}/${name}`, undefined, name, { region, system });
+      const connection = connectHttp(`http://127.0.0.1:${port}/${name}`, undefined, name, {
+        region,
+        deployment,
+      });
       return connection.call(call).finally(() => connection.close());
     };
     await expect(callAs('eu', 'staging')).rejects.toMatchObject({ code: 'wrong_region' });
     await callAs('us', 'production');
-    await expect(callAs('us', 'staging')).rejects.toThrow("of system 'staging', not of system 'production'");
+    await expect(callAs('us', 'staging')).rejects.toThrow(
+      "of deployment 'staging', not of deployment 'production'",
+    );
   });
 
   it('accepts an IPv6 address in brackets', async () => {
@@ -57,7 +62,7 @@ describe('connectHttp', () => {
     for (const value of ['€', 'a\nb']) {
       const headers = { [name]: value };
       const rejected = connection.call({ ...call, headers });
-      await expect(rejected).rejects.toThrow(RequestRefused);
+      await expect(rejected).rejects.toThrow(RequestRejected);
       await expect(rejected).rejects.toMatchObject({ code, retryable: false });
       await expect(connection.open({ ...call, headers })).rejects.toMatchObject({ code });
     }

@@ -8,7 +8,7 @@ import {
 import { Agent as TlsAgent, request as httpsRequest } from 'node:https';
 import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
-import { NoResponse, RequestRefused } from './errors.js';
+import { NoResponse, RequestRejected } from './errors.js';
 
 export interface HttpCall {
   readonly method: 'GET' | 'POST' | 'PATCH' | 'DELETE';
@@ -32,7 +32,7 @@ export interface HttpResponse {
 export interface HttpConnection {
   /** For error messages. */
   readonly name: string;
-  /** @throws NoResponse; RequestRefused if a header value cannot be sent, or another region has responded */
+  /** @throws NoResponse; RequestRejected if a header value cannot be sent, or another region has responded */
   call(call: HttpCall): Promise<HttpResponse>;
   /** Resolves when the headers have arrived. The body has no timeout; the caller reads it. @throws as `call` */
   open(call: HttpCall): Promise<IncomingMessage>;
@@ -40,15 +40,15 @@ export interface HttpConnection {
   close(): void;
 }
 
-/** The system of several regions. All their connections share this object. Without a name, the first response sets it. */
-export interface ExpectedSystem {
+/** The deployment of several regions. All their connections share this object. Without a name, the first response sets it. */
+export interface ExpectedDeployment {
   name?: string | undefined;
 }
 
-/** Whom the requests of a connection are for. Any other region refuses them with `wrong_region`. */
+/** Whom the requests of a connection are for. Any other region rejects them with `wrong_region`. */
 export interface ExpectedRegion {
   readonly region: string;
-  readonly system: ExpectedSystem;
+  readonly deployment: ExpectedDeployment;
 }
 
 /** One of the processes behind a URL. */
@@ -98,7 +98,7 @@ export function connectHttp(
       ...(body ? { 'content-type': 'application/json', 'content-length': String(body.length) } : {}),
       ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
       ...(expected && { 'atoll-expect-region': expected.region }),
-      ...(expected?.system.name !== undefined && { 'atoll-expect-system': expected.system.name }),
+      ...(expected?.deployment.name !== undefined && { 'atoll-expect-deployment': expected.deployment.name }),
       ...call.headers,
     };
     checkHeaders(headers);
@@ -140,9 +140,9 @@ export function connectHttp(
       if (target) outgoing.once('socket', (socket) => watchSocket(socket, target));
       outgoing.once('response', (response) => {
         if (!useAgent) clearTimeout(timer);
-        const refusal = expected && checkSender(response, expected, name);
-        if (refusal === undefined) return resolve(response);
-        reject(refusal);
+        const rejection = expected && checkSender(response, expected, name);
+        if (rejection === undefined) return resolve(response);
+        reject(rejection);
         response.destroy();
       });
       outgoing.end(body);
@@ -190,25 +190,26 @@ function watchSocket(socket: Socket, { connectMillis, onDisconnect }: ProcessTar
 }
 
 /**
- * Notices a wrong region that has not refused the request: the name of the system was not known yet, or a proxy has dropped the
+ * Notices a wrong region that has not rejected the request: the name of the deployment was not known yet, or a proxy has dropped the
  * headers.
  */
 function checkSender(
   { statusCode, headers }: IncomingMessage,
   expected: ExpectedRegion,
   name: string,
-): RequestRefused | undefined {
-  const { 'atoll-region': region, 'atoll-system': system } = headers;
-  if (statusCode === misdirectedStatus || typeof region !== 'string' || typeof system !== 'string')
+): RequestRejected | undefined {
+  const { 'atoll-region': region, 'atoll-deployment': deployment } = headers;
+  if (statusCode === misdirectedStatus || typeof region !== 'string' || typeof deployment !== 'string')
     return undefined;
-  if (region === expected.region && system === (expected.system.name ??= system)) return undefined;
-  const other = region === expected.region ? `, not of system '${expected.system.name}'` : '';
-  return new RequestRefused({
+  if (region === expected.region && deployment === (expected.deployment.name ??= deployment))
+    return undefined;
+  const other = region === expected.region ? `, not of deployment '${expected.deployment.name}'` : '';
+  return new RequestRejected({
     status: misdirectedStatus,
     code: 'wrong_region',
     title: 'Another region has responded',
     retryable: false,
-    detail: `${name} is region '${region}' of system '${system}'${other}. It may have executed the request. Correct the address.`,
+    detail: `${name} is region '${region}' of deployment '${deployment}'${other}. It may have executed the request. Correct the address.`,
     requestId: '',
     region,
     errors: [],
@@ -249,7 +250,7 @@ function checkHeaders(headers: Readonly<Record<string, string>>): void {
       validateHeaderValue(header, value);
     } catch {
       const { code, name } = headerErrors[header] ?? { code: 'invalid_request', name: header };
-      throw new RequestRefused({
+      throw new RequestRejected({
         status: 400,
         code,
         title: 'The request was not sent',

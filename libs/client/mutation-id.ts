@@ -20,14 +20,14 @@ const keyLengthMax = mutationIdLengthMax - stepLength;
 const uuidLength = 36;
 
 /**
- * A request that counts once when it is repeated. People choose their keys, so a key says nothing alone: two requests are the same
- * only if the key, the person and the content are.
+ * A request that counts once when it is retried. Users choose their keys, so a key says nothing alone: two requests are the same
+ * only if the key, the user and the content are.
  */
-export interface RepeatableRequest {
-  /** The header `Idempotency-Key`. Without it, every command is new. Give each attempt of a person a new key. */
+export interface RetryableRequest {
+  /** The header `Idempotency-Key`. Without it, every command is new. Give each attempt of a user a new key. */
   readonly key: string | undefined;
-  /** Who sent the request: the id of the person or service that you have authenticated. */
-  readonly person: string | number;
+  /** Who sent the request: the id of the user or service that you have authenticated. */
+  readonly user: string | number;
   /**
    * What the request asks for, as JSON: `[request.method, request.url, request.body]`. A request with the same key and another
    * content is executed as a new one.
@@ -46,7 +46,7 @@ export class RequestIds {
    * @returns `undefined` if the request has no key
    * @throws AtollError `invalid_mutation_id` if no header can carry the key; `invalid_request`
    */
-  static of({ key, person, content }: RepeatableRequest): RequestIds | undefined {
+  static of({ key, user, content }: RetryableRequest): RequestIds | undefined {
     if (key === undefined) return undefined;
     if (key.length > keyLengthMax || !/^[\x21-\x7e]+$/.test(key))
       throw new AtollError(
@@ -54,11 +54,11 @@ export class RequestIds {
         `an idempotency key has 1 to ${keyLengthMax} printable ASCII characters without spaces`,
         { retryable: false },
       );
-    if ((typeof person !== 'string' && typeof person !== 'number') || person === '')
+    if ((typeof user !== 'string' && typeof user !== 'number') || user === '')
       throw new TypeError(
-        `expected the id of the person who sent the request, got ${JSON.stringify(person)}; without it, the idempotency key of one person would affect others`,
+        `expected the id of the user who sent the request, got ${JSON.stringify(user)}; without it, the idempotency key of one user would affect others`,
       );
-    return new RequestIds(key, digestOf([String(person), jsonOf(content)]));
+    return new RequestIds(key, digestOf([String(user), jsonOf(content)]));
   }
 
   /** Always the same id for the same request and step. */

@@ -8,22 +8,22 @@ import { wasSentInVain } from './retry-decision.js';
 
 type Respond = (response: ServerResponse) => void;
 
-/** What the balancer does with the next requests. The last one repeats. */
+/** What the load balancer does with the next requests. The last one repeats. */
 let script: Respond[] = [];
-const balancer = createServer((_request, response) =>
+const loadBalancer = createServer((_request, response) =>
   (script.length > 1 ? script.shift() : script[0])?.(response),
 );
 let client: RegionClient;
 beforeAll(async () => {
-  await once(balancer.listen(0, '127.0.0.1'), 'listening');
+  await once(loadBalancer.listen(0, '127.0.0.1'), 'listening');
   client = createRegionClient({
     region: 'eu',
-    url: `http://127.0.0.1:${(balancer.address() as AddressInfo).port}`,
+    url: `http://127.0.0.1:${(loadBalancer.address() as AddressInfo).port}`,
   });
 });
 afterAll(() => {
   client.close();
-  balancer.close();
+  loadBalancer.close();
 });
 
 function status(code: number, body = '<html>Error</html>'): Respond {
@@ -38,8 +38,8 @@ function failureOfRead(respond: Respond): Promise<AtollError> {
   );
 }
 
-describe('a client behind a balancer', () => {
-  it('repeats the request of an operator until it reaches a process', async () => {
+describe('a client behind a load balancer', () => {
+  it('retries the request of an operator until it reaches a process', async () => {
     script = [status(502), (response) => response.destroy(), status(503), status(200, '{"applied":true}')];
     expect(await client.post('/v1/admin/region/remove', {})).toEqual({ applied: true });
   });
@@ -49,21 +49,21 @@ describe('a client behind a balancer', () => {
     await expect(client.get('/v1/admin/topology')).rejects.toThrow(/status 503.*use its admin address/);
   });
 
-  it('does not take the response of the balancer for that of a process that runs', async () => {
+  it('does not take the response of the load balancer for that of a process that runs', async () => {
     script = [status(503), (response) => response.writeHead(503, { 'atoll-region': 'eu' }).end()];
     expect([await client.isReady(), await client.isReady()]).toEqual([undefined, false]);
   });
 
-  it('may repeat a call after an error of the balancer that has a code', async () => {
+  it('may retry a call after an error of the load balancer that has a code', async () => {
     const error = await failureOfRead(status(503, '{"code":"NoHealthyUpstream"}'));
     expect(error).toMatchObject({ code: 'unavailable', retryable: true });
   });
 
-  it('does not repeat a call that is too large for the balancer', async () => {
+  it('does not retry a call that is too large for the load balancer', async () => {
     expect(await failureOfRead(status(413))).toMatchObject({ code: 'too_large', retryable: false });
   });
 
-  it('counts only a timeout of the balancer as load on the region', async () => {
+  it('counts only a timeout of the load balancer as load on the region', async () => {
     const errors = [
       await failureOfRead(status(502)),
       await failureOfRead(status(503)),

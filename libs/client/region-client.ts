@@ -1,10 +1,10 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { isBadGateway, NoResponse, RequestRefused } from './errors.js';
+import { isBadGateway, NoResponse, RequestRejected } from './errors.js';
 import { errorOfStream, openFeed, type Feed, type FeedQuery } from './feed.js';
 import {
   connectHttp,
   misdirectedStatus,
-  type ExpectedSystem,
+  type ExpectedDeployment,
   type HttpConnection,
   type HttpResponse,
   type HttpCall,
@@ -45,7 +45,7 @@ export interface CallOptions {
   readonly maxWaitMillis?: number | undefined;
   /** Ends the call, which then fails with NoResponse. */
   readonly signal?: AbortSignal | undefined;
-  /** `Atoll-Consistency`, for example `bounded;max=2000ms;else=refuse`. Default: `session` with a token, else `eventual`. */
+  /** `Atoll-Consistency`, for example `bounded;max=2000ms;else=reject`. Default: `session` with a token, else `eventual`. */
   readonly consistency?: string | undefined;
 }
 
@@ -71,7 +71,7 @@ interface PageQuery {
   readonly limit?: number | undefined;
 }
 
-/** One address of one region, over HTTP: a process, or a balancer before several. Every method throws RequestRefused or NoResponse. */
+/** One address of one region, over HTTP: a process, or a load balancer before several. Every method throws RequestRejected or NoResponse. */
 export interface RegionClient {
   readonly region: string;
   readonly url: string;
@@ -97,7 +97,7 @@ export interface RegionClient {
     options: Omit<WriteOptions, 'ifMatch' | 'ifNoneMatch'> & { readonly note?: string | undefined },
   ): Promise<TransactionResult>;
   /** The entity as it was. `value` is `null` if it did not exist then. */
-  readPast(entity: EntityRef, moment: Moment, options?: CallOptions): Promise<EntityRead>;
+  readAt(entity: EntityRef, moment: Moment, options?: CallOptions): Promise<EntityRead>;
   /** Entities that were changed or deleted in a period, with their earlier values. */
   listChanged(type: string, query: ChangedQuery, options?: CallOptions): Promise<ChangedPage>;
   /** Newest first. */
@@ -116,15 +116,15 @@ export interface RegionClient {
   awaitBarrier(token: string, maxWaitMillis: number): Promise<BarrierState>;
   /** Resolves when the feed has started. */
   changes(query?: FeedQuery, options?: Pick<CallOptions, 'signal'>): Promise<Feed>;
-  /** Any other GET, for example `/v1/admin/topology`. It is repeated a few times if it reaches no process. */
+  /** Any other GET, for example `/v1/admin/topology`. It is retried a few times if it reaches no process. */
   get<Body>(path: string): Promise<Body>;
-  /** Any other POST, for example to `/v1/admin/shards/3/handover`. It is repeated like `get`, so it must be idempotent. */
+  /** Any other POST, for example to `/v1/admin/shards/3/handover`. It is retried like `get`, so it must be idempotent. */
   post<Body>(path: string, body: object, options?: Pick<CallOptions, 'maxWaitMillis'>): Promise<Body>;
   text(path: string): Promise<string>;
   /**
    * Whether the region serves requests; `undefined` if no process responds in time. Uses a connection of its own.
    *
-   * @throws RequestRefused `wrong_region`
+   * @throws RequestRejected `wrong_region`
    */
   isReady(withinMillis?: number): Promise<boolean | undefined>;
   close(): void;
@@ -133,16 +133,16 @@ export interface RegionClient {
 export interface ReadManyOptions extends CallOptions {
   /**
    * For one id: text fields, each with the Yjs state vector of the caller's document as base64, or '' if it has none. The entity
-   * then has `texts` with what these documents lack.
+   * then has `texts` with what these documents do not have.
    */
   readonly texts?: Readonly<Record<string, string>> | undefined;
 }
 
 export interface RegionClientOptions {
-  /** Any other region refuses the requests. */
+  /** Any other region rejects the requests. */
   readonly region: string;
-  /** Give the clients of all regions the same object. Absent: the system that responds first. */
-  readonly system?: ExpectedSystem;
+  /** Give the clients of all regions the same object. Absent: the deployment that responds first. */
+  readonly deployment?: ExpectedDeployment;
   /** For example `http://127.0.0.1:7410`. */
   readonly url: string;
   /** Bearer token, if the region requires one. */
@@ -150,7 +150,7 @@ export interface RegionClientOptions {
   /** Time for a response, in addition to the maximum wait in the region. Default 10 s. */
   readonly timeoutMillis?: number;
   /**
-   * Calls for an entity go to the process that owns it, where that can be reached. The caller must repeat those that fail with
+   * Calls for an entity go to the process that owns it, where that can be reached. The caller must retry those that fail with
    * `unavailable`. Absent: all calls go to `url`.
    */
   readonly direct?: { readonly connectMillis: number };
@@ -168,14 +168,14 @@ interface Call extends Omit<HttpCall, 'timeoutMillis'> {
 
 export function createRegionClient({
   region,
-  system = {},
+  deployment = {},
   url,
   token,
   timeoutMillis = timeoutMillisDefault,
   direct,
 }: RegionClientOptions): RegionClient {
   const name = `${region} at ${url}`;
-  const expected = { region, system };
+  const expected = { region, deployment };
   const connection = connectHttp(url, token, name, expected);
   const router: ShardRouter | undefined =
     direct &&
@@ -243,7 +243,7 @@ export function createRegionClient({
         if (response.statusCode === misdirectedStatus) throw await errorOfStream(response, name);
         response.destroy();
         if (response.statusCode === 200) return true;
-        // Without this header, a balancer has responded.
+        // Without this header, a load balancer has responded.
         return response.headers['atoll-region'] === undefined ? undefined : false;
       } catch (error) {
         if (error instanceof NoResponse) return undefined;
@@ -269,13 +269,13 @@ function reads(
   get: JsonGet,
 ): Pick<
   RegionClient,
-  'read' | 'readPast' | 'listChanged' | 'readMany' | 'list' | 'query' | 'history' | 'writeStatus'
+  'read' | 'readAt' | 'listChanged' | 'readMany' | 'list' | 'query' | 'history' | 'writeStatus'
 > {
   const orMissing = async (entity: EntityRef, reading: Promise<EntityRead>): Promise<EntityRead> => {
     try {
       return await reading;
     } catch (error) {
-      if (error instanceof RequestRefused && error.code === 'not_found')
+      if (error instanceof RequestRejected && error.code === 'not_found')
         return missing(entity, error.problem);
       throw error;
     }
@@ -283,8 +283,8 @@ function reads(
   return {
     read: (entity, options) =>
       orMissing(entity, json({ method: 'GET', path: entityPath(entity), options, entity })),
-    readPast: (entity, moment, options) =>
-      orMissing(entity, get(`${entityPath(entity)}/past?${queryOf({ ...moment })}`, options)),
+    readAt: (entity, moment, options) =>
+      orMissing(entity, get(`${entityPath(entity)}/point-in-time?${queryOf({ ...moment })}`, options)),
     listChanged(type, query, options) {
       const path = `/v1/entities/${encodeURIComponent(type)}/changed`;
       return json<ChangedPage>({ method: 'POST', path, body: query, ...(options ? { options } : {}) });
@@ -313,7 +313,7 @@ function reads(
   };
 }
 
-/** The result of a read, from the members of the problem `not_found`. */
+/** The result of a read, from the properties of the problem `not_found`. */
 function missing(entity: EntityRef, problem: Problem): EntityRead {
   const { seen, version, session, region, stalenessMs, epoch } = problem as Problem & Partial<EntityRead>;
   return {
@@ -409,7 +409,7 @@ function callHeaders(options: Call['options']): Readonly<Record<string, string>>
   };
 }
 
-/** Statuses with which a proxy refuses a request for its size. Those of the other regions would do the same. */
+/** Statuses with which a proxy rejects a request for its size. Those of the other regions would do the same. */
 const tooLargeStatuses = [413, 414, 431];
 
 function errorOf({ status, text }: HttpResponse, name: string): Error {
@@ -417,15 +417,15 @@ function errorOf({ status, text }: HttpResponse, name: string): Error {
     const problem = parseJson(text) as Problem;
     // The JSON of a gateway can have a code too.
     if (typeof problem.code === 'string' && typeof problem.retryable === 'boolean')
-      return new RequestRefused({ ...problem, status });
+      return new RequestRejected({ ...problem, status });
   } catch {
     // Not JSON: a proxy sent the response.
   }
-  const detail = `${name}: a balancer or proxy has responded with status ${status}`;
+  const detail = `${name}: a load balancer or proxy has responded with status ${status}`;
   if (tooLargeStatuses.includes(status)) {
-    const refusal = { status, code: 'too_large', title: 'The request is too large', retryable: false };
-    return new RequestRefused({
-      ...refusal,
+    const rejection = { status, code: 'too_large', title: 'The request is too large', retryable: false };
+    return new RequestRejected({
+      ...rejection,
       detail: `${detail}; raise its limit`,
       requestId: '',
       region: '',
@@ -442,13 +442,13 @@ function errorOf({ status, text }: HttpResponse, name: string): Error {
   );
 }
 
-/** Enough to reach a process that runs, if a balancer chooses at random and half of the processes are down. */
+/** Enough to reach a process that runs, if a load balancer chooses at random and half of the processes are down. */
 const processAttemptsMax = 8;
 
 /**
- * Repeats a call at once while it reaches no process. The admin address of a region also leads to processes that start or stop.
+ * Retries a call at once while it reaches no process. The admin address of a region also leads to processes that start or stop.
  *
- * @throws NoResponse with the advice to use that address, if a balancer has responded to each attempt
+ * @throws NoResponse with the advice to use that address, if a load balancer has responded to each attempt
  */
 async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
@@ -457,8 +457,8 @@ async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
     } catch (error) {
       if (!(error instanceof NoResponse)) throw error;
       const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
-      const isCutOff = code === 'ECONNREFUSED' || code === 'ECONNRESET' || isBadGateway(error);
-      if (isCutOff && attempt < processAttemptsMax) continue;
+      const isInterrupted = code === 'ECONNREFUSED' || code === 'ECONNRESET' || isBadGateway(error);
+      if (isInterrupted && attempt < processAttemptsMax) continue;
       if (isBadGateway(error))
         error.message +=
           '. If the region runs, use its admin address, which also leads to processes that are not ready';

@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { problemOf } from '@atoll/api/problem.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
-import { NoResponse, RequestRefused, type AtollError } from './errors.js';
+import { NoResponse, RequestRejected, type AtollError } from './errors.js';
 import { decideRetry, noAttempts, showsRegionDown, wasSentInVain, type Failure } from './retry-decision.js';
 
 const lost = new NoResponse('reset', true);
 
 /** @param regions that the problem names */
-function refusal(code: ErrorCode, ...regions: readonly string[]): AtollError {
-  const error = new OperatingError(code, '', { members: { regions } });
-  return new RequestRefused(problemOf(error, { requestId: '', region: '' }));
+function rejection(code: ErrorCode, ...regions: readonly string[]): AtollError {
+  const error = new OperatingError(code, '', { properties: { regions } });
+  return new RequestRejected(problemOf(error, { requestId: '', region: '' }));
 }
 
 /** The error of an attempt, the decision that must follow, and the state of the client if it is not the usual one. */
@@ -19,55 +19,57 @@ type Step = readonly [AtollError, string, Partial<Failure>?];
 const table: Readonly<Record<string, readonly Step[]>> = {
   'tries each region once, pauses, and begins again': [
     [lost, 'send to us ap'],
-    [refusal('unavailable'), 'send to ap'],
-    [refusal('not_leader'), 'pause, then eu us ap'],
-    [refusal('overloaded'), 'send to us ap'],
+    [rejection('unavailable'), 'send to ap'],
+    [rejection('not_leader'), 'pause, then eu us ap'],
+    [rejection('overloaded'), 'send to us ap'],
   ],
-  'fails with an error that is not retryable': [[refusal('invalid_value'), 'fail with invalid_value']],
+  'fails with an error that is not retryable': [[rejection('invalid_value'), 'fail with invalid_value']],
   'fails with such an error of a later region too': [
     [lost, 'send to us ap'],
-    [refusal('precondition_failed'), 'fail with precondition_failed'],
+    [rejection('precondition_failed'), 'fail with precondition_failed'],
   ],
   'fails with the last error after the deadline': [
     [lost, 'send to us ap'],
-    [refusal('no_majority'), 'fail with no_majority', { isPastDeadline: true }],
+    [rejection('no_majority'), 'fail with no_majority', { isPastDeadline: true }],
   ],
   'waits for regions that are down': [[lost, 'send to us ap', { down: ['eu', 'us', 'ap'] }]],
   'ends an overloaded call when the budget is spent, and no other': [
     [lost, 'send to us ap', { isBudgetSpent: true }],
-    [refusal('overloaded'), 'fail with overloaded', { isBudgetSpent: true }],
+    [rejection('overloaded'), 'fail with overloaded', { isBudgetSpent: true }],
   ],
   'stays in a region that may have stored the command': [
-    [refusal('acks_incomplete'), 'pause, then eu'],
-    [refusal('escrow_lapsed'), 'pause, then eu'],
-    [refusal('not_yet_stable'), 'pause, then eu'],
-    [refusal('type_moving'), 'pause, then eu'],
-    [refusal('owner_moved'), 'pause, then eu'],
+    [rejection('acks_incomplete'), 'pause, then eu'],
+    [rejection('escrow_lapsed'), 'pause, then eu'],
+    [rejection('not_yet_stable'), 'pause, then eu'],
+    [rejection('type_moving'), 'pause, then eu'],
+    [rejection('owner_moved'), 'pause, then eu'],
     [lost, 'send to us ap'],
   ],
   'stays there also if a nearer region was only busy': [
-    [refusal('overloaded'), 'send to us ap'],
-    [refusal('acks_incomplete'), 'pause, then us'],
+    [rejection('overloaded'), 'send to us ap'],
+    [rejection('acks_incomplete'), 'pause, then us'],
   ],
-  'asks the regions that the first refusal names, and fails with that refusal': [
-    [refusal('insufficient_rights', 'us', 'ap'), 'send to us ap'],
-    [refusal('insufficient_rights', 'eu'), 'send to ap'],
-    [refusal('unknown_field'), 'fail with insufficient_rights'],
+  'asks the regions that the first rejection names, and fails with that rejection': [
+    [rejection('insufficient_escrow', 'us', 'ap'), 'send to us ap'],
+    [rejection('insufficient_escrow', 'eu'), 'send to ap'],
+    [rejection('unknown_field'), 'fail with insufficient_escrow'],
   ],
-  'fails if no other region has units': [[refusal('insufficient_rights'), 'fail with insufficient_rights']],
+  'fails if no other region has units': [[rejection('insufficient_escrow'), 'fail with insufficient_escrow']],
   'asks a region with units again that was busy': [
-    [refusal('overloaded'), 'send to us ap'],
-    [refusal('insufficient_rights', 'eu'), 'pause, then eu'],
+    [rejection('overloaded'), 'send to us ap'],
+    [rejection('insufficient_escrow', 'eu'), 'pause, then eu'],
   ],
-  'asks for units after the deadline, but does not repeat that': [
-    [refusal('insufficient_rights', 'ap'), 'send to ap', { isPastDeadline: true }],
-    [refusal('overloaded'), 'fail with insufficient_rights', { isPastDeadline: true }],
+  'asks for units after the deadline, but does not retry that': [
+    [rejection('insufficient_escrow', 'ap'), 'send to ap', { isPastDeadline: true }],
+    [rejection('overloaded'), 'fail with insufficient_escrow', { isPastDeadline: true }],
   ],
   'goes to the region of a page, and does not wait for it when it is down': [
-    [refusal('page_of_other_region', 'ap'), 'send to ap'],
+    [rejection('page_of_other_region', 'ap'), 'send to ap'],
     [lost, 'fail with page_of_other_region', { down: ['ap'] }],
   ],
-  'does not follow the redirect of a read': [[refusal('read_redirected', 'us'), 'fail with read_redirected']],
+  'does not follow the redirect of a read': [
+    [rejection('read_redirected', 'us'), 'fail with read_redirected'],
+  ],
   'waits for the only region that can accept the call': [
     [lost, 'pause, then eu', { regions: ['eu'], down: ['eu'] }],
     [lost, 'fail with unavailable', { regions: ['eu'], down: ['eu'], isPastDeadline: true }],
@@ -90,10 +92,10 @@ describe('the decision about a failed call', () => {
   it.each([
     [lost, true, true],
     [new NoResponse('refused', false), true, false],
-    [refusal('unavailable'), true, false],
-    [refusal('database_replaced'), true, false],
-    [refusal('overloaded'), false, true],
-    [refusal('not_caught_up'), false, false],
+    [rejection('unavailable'), true, false],
+    [rejection('database_replaced'), true, false],
+    [rejection('overloaded'), false, true],
+    [rejection('not_caught_up'), false, false],
   ])(
     'tells whether the region is down, and whether the call was sent in vain: %s',
     (error, isDown, isInVain) => {

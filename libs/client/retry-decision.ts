@@ -1,18 +1,18 @@
 import type { Problem } from '@atoll/api/types.js';
-import { isBadGateway, NoResponse, RequestRefused, type AtollError } from './errors.js';
+import { isBadGateway, NoResponse, RequestRejected, type AtollError } from './errors.js';
 import { ProcessFailed } from './routing/process-failed.js';
 
 /** The failed attempts of one call. Regions are given by their names. */
 export interface Attempts {
   /** Regions with a transient error since the last pause. */
   readonly failed: readonly string[];
-  /** Regions that refused the call for good, or cannot accept it. */
-  readonly refused: readonly string[];
+  /** Regions that rejected the call for good, or cannot accept it. */
+  readonly rejected: readonly string[];
   /** The first error that is not retryable. */
-  readonly refusal?: AtollError | undefined;
+  readonly rejection?: AtollError | undefined;
 }
 
-export const noAttempts: Attempts = { failed: [], refused: [] };
+export const noAttempts: Attempts = { failed: [], rejected: [] };
 
 /** An attempt that has just failed, and the state of the client after it. */
 export interface Failure {
@@ -31,8 +31,8 @@ export type RetryDecision =
   | { readonly kind: 'send' | 'pause'; readonly regions: readonly string[]; readonly attempts: Attempts };
 
 /**
- * Decides whether a call is repeated, and where. It tries each region once, pauses, and begins again. After a refusal, only the
- * regions that the refusal names are left.
+ * Decides whether a call is retried, and where. It tries each region once, pauses, and begins again. After a rejection, only the
+ * regions that the rejection names are left.
  */
 export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
   const { error, region, regions, down, isBudgetSpent, isPastDeadline } = failure;
@@ -42,12 +42,12 @@ export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
     return { kind: 'send', regions: [region], attempts: before };
 
   const attempts = withFailure(before, failure);
-  const { failed, refused, refusal } = attempts;
-  const left = regions.filter((one) => !refused.includes(one));
+  const { failed, rejected, rejection } = attempts;
+  const left = regions.filter((one) => !rejected.includes(one));
   // The caller already has an answer, so the call does not wait for a region that is down.
-  if (refusal !== undefined && left.every((one) => down.includes(one)))
-    return { kind: 'fail', error: refusal };
-  if (error.retryable && isPastDeadline) return { kind: 'fail', error: refusal ?? error };
+  if (rejection !== undefined && left.every((one) => down.includes(one)))
+    return { kind: 'fail', error: rejection };
+  if (error.retryable && isPastDeadline) return { kind: 'fail', error: rejection ?? error };
 
   const afterPause = { ...attempts, failed: [] };
   if (passesInSameRegion(error)) return { kind: 'pause', regions: [region], attempts: afterPause };
@@ -58,13 +58,17 @@ export function decideRetry(before: Attempts, failure: Failure): RetryDecision {
 }
 
 function withFailure(attempts: Attempts, { error, region, regions }: Failure): Attempts {
-  const { failed, refused, refusal } = attempts;
+  const { failed, rejected, rejection } = attempts;
   if (error.retryable) return { ...attempts, failed: [...failed, region] };
   // A wrong address of the nearest region fails at once, so it is noticed. One of another region must not end a failover.
   const isSkipped = error.code === 'wrong_region' && region !== regions[0];
-  if (refusal !== undefined || isSkipped) return { ...attempts, refused: [...refused, region] };
+  if (rejection !== undefined || isSkipped) return { ...attempts, rejected: [...rejected, region] };
   const named = regionsNamedIn(error);
-  return { failed, refused: regions.filter((one) => one === region || !named.includes(one)), refusal: error };
+  return {
+    failed,
+    rejected: regions.filter((one) => one === region || !named.includes(one)),
+    rejection: error,
+  };
 }
 
 const sameRegionCodes: ReadonlySet<string> = new Set([
@@ -75,15 +79,15 @@ const sameRegionCodes: ReadonlySet<string> = new Set([
   'acks_incomplete',
 ]);
 
-/** Whether the call is repeated where it failed. Another region would store the same command a second time. */
+/** Whether the call is retried where it failed. Another region would store the same command a second time. */
 export function passesInSameRegion({ code }: AtollError): boolean {
   return sameRegionCodes.has(code);
 }
 
-/** The regions that a refusal names, because they may accept the same call: they have units, or the list of a page. */
+/** The regions that a rejection names, because they may accept the same call: they have units, or the list of a page. */
 export function regionsNamedIn(error: AtollError): readonly string[] {
-  if (!(error instanceof RequestRefused)) return [];
-  if (error.code !== 'insufficient_rights' && error.code !== 'page_of_other_region') return [];
+  if (!(error instanceof RequestRejected)) return [];
+  if (error.code !== 'insufficient_escrow' && error.code !== 'page_of_other_region') return [];
   return (error.problem as Problem & { readonly regions?: readonly string[] }).regions ?? [];
 }
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { NoResponse, RequestRefused } from './errors.js';
+import { NoResponse, RequestRejected } from './errors.js';
 import type { RegionClient } from './region-client.js';
 import type { WriteResult } from '@atoll/api/types.js';
 import { classifyFailure, retryWrite } from './retry.js';
@@ -7,8 +7,8 @@ import { classifyFailure, retryWrite } from './retry.js';
 const [us, eu] = ['us', 'eu'].map((region) => ({ region }) as RegionClient) as [RegionClient, RegionClient];
 const done = { dot: 'us~1:0:1' } as WriteResult;
 
-const rejection = (code: string, retryable: boolean): RequestRefused =>
-  new RequestRefused({
+const rejection = (code: string, retryable: boolean): RequestRejected =>
+  new RequestRejected({
     status: 400,
     code,
     title: '',
@@ -34,7 +34,7 @@ function script(...results: readonly (Error | WriteResult)[]) {
 const options = { timeoutMillis: 2_000 };
 
 describe('retryWrite', () => {
-  it('repeats a write until it succeeds, also after a missing response', async () => {
+  it('retries a write until it succeeds, also after a missing response', async () => {
     const { send, calls } = script(new NoResponse('reset', true), rejection('owner_moved', true), done);
     expect(await retryWrite([us], send, options)).toEqual({ kind: 'ok', write: done, tries: 3 });
     expect(calls).toEqual(['us', 'us', 'us']);

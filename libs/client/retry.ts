@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NoResponse, RequestRefused, type AtollError } from './errors.js';
+import { NoResponse, RequestRejected, type AtollError } from './errors.js';
 import type { WriteResult } from '@atoll/api/types.js';
 
 /** Result of `retryWrite`. */
@@ -27,7 +27,7 @@ const pauseMillisMax = 1_000;
 
 /**
  * Sends a command until its outcome is known, first to the first region, then to the others in turn. For checkers, which choose
- * the regions and record each attempt. A session repeats its writes by itself.
+ * the regions and record each attempt. A session retries its writes by itself.
  *
  * @param send must use the same mutation id in every attempt, so that the command is executed at most once
  */
@@ -57,14 +57,14 @@ export async function retryWrite<Region>(
   }
 }
 
-/** Whether a failed attempt can be repeated, and whether it may have been executed. Rethrows other errors. */
+/** Whether a failed attempt can be retried, and whether it may have been executed. Rethrows other errors. */
 export function classifyFailure(error: unknown): {
   readonly error: AtollError;
   readonly retryable: boolean;
   readonly mayHaveExecuted: boolean;
 } {
   if (error instanceof NoResponse) return { error, retryable: true, mayHaveExecuted: error.wasSent };
-  if (error instanceof RequestRefused) {
+  if (error instanceof RequestRejected) {
     return {
       error,
       retryable: error.retryable,
@@ -84,9 +84,9 @@ export function backoffMillis(tries: number, millisMax = pauseMillisMax, fractio
 const readTimeoutMillisDefault = 30_000;
 
 /**
- * Repeats a call while it fails with a transient error. Only for calls that may be executed more than once.
+ * Retries a call while it fails with a transient error. Only for calls that may be executed more than once.
  *
- * @throws RequestRefused, NoResponse if the error is permanent, or after the timeout
+ * @throws RequestRejected, NoResponse if the error is permanent, or after the timeout
  */
 export async function retryRead<T>(
   call: () => Promise<T>,

@@ -1,7 +1,7 @@
 import type { Json } from './encoding/json.js';
 
 /**
- * All public error codes. `libs/api` maps each to an HTTP status, a gRPC status and a page of the
+ * All public error codes. `libs/api` maps each to an HTTP status, a gRPC status and a section of the
  * documentation.
  */
 export const errorCodes = [
@@ -17,7 +17,7 @@ export const errorCodes = [
   'precondition_failed',
   'cross_partition',
   'duplicate_entity',
-  'insufficient_rights',
+  'insufficient_escrow',
   'not_yet_stable',
   'reservation_not_found',
   'reservation_in_other_region',
@@ -29,7 +29,7 @@ export const errorCodes = [
   'not_found',
   'conflict_not_found',
   'event_not_found',
-  'history_deleted',
+  'history_compacted',
   'position_expired',
   'page_of_other_region',
   'write_not_found',
@@ -82,15 +82,15 @@ export class OperatingError extends Error {
   readonly code: ErrorCode;
   readonly retryable: boolean;
   readonly fields: readonly FieldError[];
-  /** Further members of the problem that clients receive, such as the version of an entity. */
-  readonly members: Readonly<Record<string, Json>>;
+  /** Further properties of the problem that clients receive, such as the version of an entity. */
+  readonly properties: Readonly<Record<string, Json>>;
 
   constructor(
     code: ErrorCode,
     detail: string,
     options: {
       readonly fields?: readonly FieldError[];
-      readonly members?: Readonly<Record<string, Json>>;
+      readonly properties?: Readonly<Record<string, Json>>;
       readonly cause?: unknown;
     } = {},
   ) {
@@ -98,7 +98,7 @@ export class OperatingError extends Error {
     this.code = code;
     this.retryable = retryableCodes.has(code);
     this.fields = options.fields ?? [];
-    this.members = options.members ?? {};
+    this.properties = options.properties ?? {};
   }
 }
 

@@ -63,6 +63,6 @@ export async function call(socketPath: string, { method, args }: Call): Promise<
   if (response.statusCode === 200) return body.result;
   throw new DevStackError(
     body.code ?? 'not_found',
-    body.message ?? 'the development stack refused the operation without a reason',
+    body.message ?? 'the development stack rejected the operation without a reason',
   );
 }

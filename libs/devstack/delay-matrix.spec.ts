@@ -44,7 +44,7 @@ describe('the delay matrix', () => {
     ['{"links":{"us-eu":{"oneWayMillis":1}}}', '"us-eu" is not a link'],
     ['{"links":{"us->eu":{"oneWayMillis":"1"}}}', '"us->eu" needs oneWayMillis'],
     ['{"default":{"oneWayMillis":1e9}}', '"default" needs oneWayMillis'],
-  ])('refuses %s with a reason', (text, reason) => {
+  ])('rejects %s with a reason', (text, reason) => {
     expect(() => loadDelayMatrix(fileWith(text))).toThrow(reason);
   });
 });

@@ -48,7 +48,7 @@ export interface DatabaseFaults {
    * has no standby.
    */
   failOver(region: string): Promise<void>;
-  /** Kills the asynchronous standby of a region. Once promoted, it lacks everything that was written since. */
+  /** Kills the asynchronous standby of a region. Once promoted, it is missing everything that was written since. */
   loseStandby(region: string): Promise<void>;
   /** Kills the promoted Postgres of a region, and starts the earlier server in its place. `failOver` undoes that. */
   returnToOldServer(region: string): Promise<void>;

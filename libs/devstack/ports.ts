@@ -16,7 +16,7 @@ export const regionsMax = 7;
 export interface RegionPorts {
   readonly http: number;
   readonly grpc: number;
-  /** The client address, if the region has a balancer. `http` and `grpc` are then its admin address. */
+  /** The client address, if the region has a load balancer. `http` and `grpc` are then its admin address. */
   readonly readyHttp: number;
   readonly readyGrpc: number;
   /** Leads to `http`, or to `readyHttp`, through a link that can be cut. */
@@ -39,7 +39,7 @@ export interface LinkPorts {
 
 export interface PortPlan {
   readonly base: number;
-  /** For the web page. */
+  /** For the web console. */
   readonly console: number;
   readonly regions: Readonly<Record<string, RegionPorts>>;
   readonly links: readonly LinkPorts[];
@@ -101,8 +101,8 @@ function portsOf(plan: PortPlan): { port: number; use: string }[] {
   const regions = Object.entries(plan.regions).flatMap(([region, ports]) => [
     { port: ports.http, use: `HTTP of ${region}` },
     { port: ports.grpc, use: `gRPC of ${region}` },
-    { port: ports.readyHttp, use: `HTTP of the balancer of ${region}` },
-    { port: ports.readyGrpc, use: `gRPC of the balancer of ${region}` },
+    { port: ports.readyHttp, use: `HTTP of the load balancer of ${region}` },
+    { port: ports.readyGrpc, use: `gRPC of the load balancer of ${region}` },
     { port: ports.clients, use: `the clients of ${region}` },
     { port: ports.postgres, use: `Postgres of ${region}` },
     { port: ports.postgresStandby, use: `the Postgres standby of ${region}` },

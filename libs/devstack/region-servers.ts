@@ -28,23 +28,23 @@ export interface Server {
 }
 
 /** Faults that a server does not have. */
-function refused(message: string): FaultsOfServer {
-  const refuse = async (): Promise<void> => {
+function rejected(message: string): FaultsOfServer {
+  const reject = async (): Promise<void> => {
     throw new DevStackError('bad_option', message);
   };
-  return Object.fromEntries(databaseFaults.map((name) => [name, refuse])) as unknown as FaultsOfServer;
+  return Object.fromEntries(databaseFaults.map((name) => [name, reject])) as unknown as FaultsOfServer;
 }
 
 /** A server outside the stack. It can be neither started nor killed. */
 export function externalServer(region: string, part: StackPart): Server {
-  const refuse = async (): Promise<void> => {
+  const reject = async (): Promise<void> => {
     throw new DevStackError(
       'bad_option',
       `the ${part} server of ${region} is not part of the stack: it cannot be started or killed`,
     );
   };
-  const faults = refused(`the ${part} server of ${region} is not part of the stack: it has no faults`);
-  return { pid: () => undefined, start: refuse, kill: refuse, faults };
+  const faults = rejected(`the ${part} server of ${region} is not part of the stack: it has no faults`);
+  return { pid: () => undefined, start: reject, kill: reject, faults };
 }
 
 interface ServerContext {
@@ -96,7 +96,7 @@ function singlePostgres(options: PostgresServerOptions): Server {
   const snapshot = `${dataDirectory}-snapshot`;
   const replaceData = async (copy: () => Promise<void>): Promise<void> => {
     await kill();
-    // It can take seconds, and the links and balancers of all regions run in this process.
+    // It can take seconds, and the links and load balancers of all regions run in this process.
     await rm(dataDirectory, { recursive: true, force: true });
     await copy();
     await start();
@@ -106,7 +106,7 @@ function singlePostgres(options: PostgresServerOptions): Server {
     start,
     kill,
     faults: {
-      ...refused(`Postgres of ${region} has no standby`),
+      ...rejected(`Postgres of ${region} has no standby`),
       async takeSnapshot() {
         await rm(snapshot, { recursive: true, force: true });
         const copy = (): Promise<void> => copyTree({ from: dataDirectory, to: snapshot, resources });
@@ -165,7 +165,7 @@ function postgresPair(
     },
     kill: () => serving.kill(),
     faults: {
-      ...refused(`Postgres of ${region} has a standby, so its data cannot be replaced`),
+      ...rejected(`Postgres of ${region} has a standby, so its data cannot be replaced`),
       async failOver() {
         if (serving === promoted)
           throw new DevStackError('bad_option', `Postgres of ${region} has no standby any more`);
@@ -210,6 +210,6 @@ export async function kafkaServer(
   };
   await prepareKafkaData(options);
   const { running, start, kill } = restartable(() => startKafka(options));
-  const faults = refused(`Kafka of ${region} is no database`);
+  const faults = rejected(`Kafka of ${region} is no database`);
   return { pid: () => running()?.identity.pid, start, kill, faults };
 }

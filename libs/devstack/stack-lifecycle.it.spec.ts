@@ -230,7 +230,7 @@ describe('a stack that cannot start', () => {
     [{ portBase: 80 }, 'port base'],
     [{ latency: '/nowhere/delays.json' }, '/nowhere/delays.json'],
     [{ latency: { default: { oneWayMillis: -1, jitterMillis: 0 }, links: {} } }, 'oneWayMillis'],
-  ])('refuses the options %j', async (options, words) => {
+  ])('rejects the options %j', async (options, words) => {
     expect(await failure(options)).toMatchObject({
       code: 'bad_option',
       message: expect.stringContaining(words),

@@ -11,7 +11,7 @@ export interface ExternalServers {
   readonly kafkaBrokers?: readonly string[];
 }
 
-/** `asynchronous`: a standby that is promoted may lack the last commits. */
+/** `asynchronous`: a standby that is promoted may be missing the last commits. */
 export type Standbys = 'none' | 'synchronous' | 'asynchronous';
 
 export interface StackOptions {

@@ -142,7 +142,7 @@ describe('a stack of two regions', () => {
     expect(brokers.map(({ host, port }) => `${host}:${port}`)).toEqual(kafkaBrokersFrom('us'));
   });
 
-  it('carries no records during a cut, and carries them afterwards', async () => {
+  it('carries no records during a partition, and carries them afterwards', async () => {
     const link = stack.link('us', 'eu');
     await link.cut();
     let sent = false;
@@ -247,7 +247,7 @@ describe('a stack of two regions', () => {
   });
 });
 
-it('promotes an asynchronous standby that lacks the last writes', async () => {
+it('promotes an asynchronous standby that is missing the last writes', async () => {
   const external = { us: { kafkaBrokers: ['127.0.0.1:9'] } };
   const stack = await startStack({ regions: ['us'], portBase: 0, standbys: 'asynchronous', external });
   try {

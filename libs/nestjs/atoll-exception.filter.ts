@@ -2,7 +2,7 @@ import { Catch, Inject, type ArgumentsHost, type ExceptionFilter } from '@nestjs
 import { HttpAdapterHost } from '@nestjs/core';
 import { throwError, type Observable } from 'rxjs';
 import { errorCatalogue, grpcStatusNumbers, type ErrorEntry } from '@atoll/api/error-catalogue.js';
-import { AtollError, NoResponse, RequestRefused } from '@atoll/client';
+import { AtollError, NoResponse, RequestRejected } from '@atoll/client';
 
 /** Errors that say that this service is not set up correctly. Its own clients can do nothing about them. */
 const ownFaults: ReadonlySet<string> = new Set([
@@ -51,8 +51,8 @@ function detailOf(error: AtollError): string {
   // The message has the address of a region.
   if (error instanceof NoResponse) return 'The data store does not respond. Send the same request again.';
   // The message has the names of the regions, and how much each holds.
-  if (error.code === 'insufficient_rights') return 'There are not enough units.';
-  return error instanceof RequestRefused ? error.problem.detail : error.message;
+  if (error.code === 'insufficient_escrow') return 'There are not enough units.';
+  return error instanceof RequestRejected ? error.problem.detail : error.message;
 }
 
 function statusOf({ code }: AtollError): Pick<ErrorEntry, 'httpStatus' | 'grpcStatus'> {

@@ -12,7 +12,7 @@ import { AtollError, type AtollClient, type Changed } from '@atoll/client';
 import { backoffMillis } from '@atoll/client/internal';
 import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
 
-/** Keeps a text per key across restarts of the service. A call that fails is repeated. */
+/** Keeps a text per key across restarts of the service. A call that fails is retried. */
 export interface PositionStore {
   /** `null` or `undefined` if nothing was saved under the key. */
   load(key: string): Promise<string | null | undefined> | string | null | undefined;
@@ -43,7 +43,7 @@ const subscriptionKey = 'atoll:changes-of';
 
 /**
  * Calls the method with each change of an entity type, one after another, by whichever region it was made. A change can come more
- * than once. If the method throws, the error is logged and the call is repeated; later changes wait. The application stops when
+ * than once. If the method throws, the error is logged and the call is retried; later changes wait. The application stops when
  * the running calls have ended.
  */
 export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDecorator =>
@@ -124,7 +124,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   private run(handler: Handler, onStart: () => void): Promise<unknown> {
-    return this.repeat(`${handler.label} cannot follow the changes of ${handler.type}`, async () => {
+    return this.retry(`${handler.label} cannot follow the changes of ${handler.type}`, async () => {
       const after = await this.positionOf(handler);
       onStart();
       if (!this.stopping.signal.aborted) await this.follow(handler, after);
@@ -148,8 +148,8 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
     this.feeds.add(feed);
     try {
       for await (const change of feed) {
-        if (!(await this.repeat(`${label} failed for ${type}/${change.id}`, () => call(change)))) return;
-        await this.repeat(`${label} cannot save its position`, () => positions.save(key, change.position));
+        if (!(await this.retry(`${label} failed for ${type}/${change.id}`, () => call(change)))) return;
+        await this.retry(`${label} cannot save its position`, () => positions.save(key, change.position));
       }
     } finally {
       this.feeds.delete(feed);
@@ -157,7 +157,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   }
 
   /** Calls `step` at least once, and again until it succeeds. Returns false if the application stopped before that. */
-  private async repeat(failure: string, step: () => unknown): Promise<boolean> {
+  private async retry(failure: string, step: () => unknown): Promise<boolean> {
     const { signal } = this.stopping;
     for (let tries = 1; ; tries += 1) {
       try {

@@ -15,13 +15,13 @@ import { currentResponse } from './sse.js';
 
 export interface RequestOptions {
   /**
-   * Returns who sent a request: the id of the person or service that you have authenticated, for example
+   * Returns who sent a request: the id of the user or service that you have authenticated, for example
    * `(request) => request.user.id`. An idempotency key has no effect on requests of others. Guards run before this function. It
    * gets the HTTP request, or the metadata of the gRPC call.
    */
   // Only the application knows the type of its requests.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any
-  readonly person: (request: any) => string | number;
+  readonly user: (request: any) => string | number;
 }
 
 const sessionName = 'atoll-session';
@@ -60,7 +60,7 @@ const sessions = new WeakMap<object, () => Session<unknown>>();
 
 /**
  * The session of the request. It continues the session whose token the request carries in `Atoll-Session`. The response carries
- * the new token. A request that the same person repeats with the same `Idempotency-Key`, path and body counts once. Over gRPC, both
+ * the new token. A request that the same user retries with the same `Idempotency-Key`, path and body counts once. Over gRPC, both
  * names are metadata.
  */
 export const AtollSession = createParamDecorator((_data: unknown, context: ExecutionContext) => {
@@ -92,7 +92,7 @@ export class SessionInterceptor implements NestInterceptor {
       session = this.atoll.session({
         token: names.read(sessionName),
         ...(key !== undefined && {
-          request: { key, person: this.options.person(request), content: contentOf(context) },
+          request: { key, user: this.options.user(request), content: contentOf(context) },
         }),
       });
       return session;

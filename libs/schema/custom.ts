@@ -3,8 +3,8 @@ import { checkLaws } from '@atoll/core/crdt/custom/check-laws.js';
 import { custom as customPolicy, type CustomPolicy } from '@atoll/core/crdt/custom/custom.js';
 import { builtInPolicyNames } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
-import { DeclarationError } from './declaration-error.js';
-import type { FieldDeclaration } from './field.js';
+import { SchemaError } from './schema-error.js';
+import type { FieldSchema } from './field.js';
 import { toJson } from './value-schema.js';
 
 const namePattern = /^[a-z][a-z0-9-]{0,63}$/;
@@ -27,26 +27,26 @@ export interface CustomOptions<
  * value for every order in which concurrent changes can arrive. The service checks this with the samples when
  * it starts.
  *
- * @throws DeclarationError if an option is invalid
+ * @throws SchemaError if an option is invalid
  */
 export function custom<Value extends Json, Change extends Json, const Sent extends Operation>(
   options: CustomOptions<Value, Change, Sent>,
-): FieldDeclaration<Value, Sent> {
+): FieldSchema<Value, Sent> {
   const { samples, ...own } = options;
-  const refuse = (detail: string): never => {
-    throw new DeclarationError('invalid_options', detail);
+  const reject = (detail: string): never => {
+    throw new SchemaError('invalid_options', detail);
   };
   if (!namePattern.test(own.name))
-    refuse(
+    reject(
       `invalid policy name '${own.name}': use 1 to 64 characters of a-z, 0-9 and -, starting with a letter`,
     );
   if (builtInPolicyNames.has(own.name))
-    refuse(`'${own.name}' is the name of a built-in policy; choose another one`);
+    reject(`'${own.name}' is the name of a built-in policy; choose another one`);
   if (!Number.isSafeInteger(own.version) || own.version < 1)
-    refuse('the version of a custom policy must be a whole number from 1');
-  if (own.operations.length === 0) refuse('a custom policy needs at least one operation');
-  if (toJson(own.initial) === undefined) refuse('the initial value of a custom policy must be JSON');
-  if (samples.length === 0) refuse('a custom policy needs samples: example operations for checking its laws');
+    reject('the version of a custom policy must be a whole number from 1');
+  if (own.operations.length === 0) reject('a custom policy needs at least one operation');
+  if (toJson(own.initial) === undefined) reject('the initial value of a custom policy must be JSON');
+  if (samples.length === 0) reject('a custom policy needs samples: example operations for checking its laws');
   const policy = customPolicy(own);
   return { policy, findBrokenLaw: () => describeViolations(checkLaws(policy, samples)) };
 }

@@ -1,7 +1,7 @@
 import { describe, expect, expectTypeOf, it } from 'vitest';
 import { z } from 'zod';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { DeclarationError } from './declaration-error.js';
+import { SchemaError } from './schema-error.js';
 import { checkCustomPolicies, defineAtoll, isAtoll } from './define-atoll.js';
 import { entity, type EntityOperation, type EntityValue } from './entity.js';
 import {
@@ -32,17 +32,17 @@ const cart = entity({
   },
 });
 
-function errorOf(action: () => unknown): DeclarationError {
+function errorOf(action: () => unknown): SchemaError {
   try {
     action();
   } catch (error) {
-    if (error instanceof DeclarationError) return error;
+    if (error instanceof SchemaError) return error;
     throw error;
   }
-  throw new Error('was not refused');
+  throw new Error('was not rejected');
 }
 
-describe('a declaration', () => {
+describe('a schema', () => {
   it('is converted to entity types of core', () => {
     const atoll = defineAtoll({ entities: { cart } });
     const type = atoll.entityTypes.get('cart')!;
@@ -154,17 +154,17 @@ describe('a declaration', () => {
       () => addWinsMap(lastWriterWins(z.string(), { default: '' })),
       'invalid_options',
     ],
-    ['no schema', () => lastWriterWins({} as never), 'invalid_schema'],
+    ['no schema', () => lastWriterWins({} as never), 'invalid_value_schema'],
     [
-      'an asynchronous schema',
+      'an asynchronous value schema',
       () => lastWriterWins(z.string().refine(() => Promise.resolve(true))),
-      'invalid_schema',
+      'invalid_value_schema',
     ],
   ])('rejects %s', (_what, declare, code) => {
     expect(errorOf(declare).code).toBe(code);
   });
 
-  // `atoll dev` does not check the types of a declaration.
+  // `atoll dev` does not check the types of a schema.
   it.each([
     [
       'a schema in place of a policy',
@@ -284,15 +284,15 @@ describe('a schema', () => {
     ['a map', z.map(z.string(), z.string())],
     ['the length of a text', z.string().transform((text) => text.length)],
     ['a longer text each time', z.string().transform((text) => `${text}!`)],
-  ])('is refused where it is declared if no write could succeed: %s', (_what, schema) => {
-    const declarations = [
+  ])('is rejected where it is declared if no write could succeed: %s', (_what, schema) => {
+    const declarers = [
       () => lastWriterWins(schema),
       () => multiValue(schema),
       () => addWinsSet(schema as never),
     ];
-    for (const declare of declarations)
+    for (const declare of declarers)
       expect(errorOf(declare)).toMatchObject({
-        code: 'invalid_schema',
+        code: 'invalid_value_schema',
         message: expect.stringMatching(/^no write would succeed: .*z\.iso\.datetime\(\)/) as string,
       });
   });

@@ -4,14 +4,14 @@ import {
   type EntityTypes,
   type Field,
 } from '@atoll/core/entity/entity-type.js';
-import { DeclarationError } from './declaration-error.js';
-import type { EntityDeclaration } from './entity.js';
-import type { FieldDeclaration } from './field.js';
+import { SchemaError } from './schema-error.js';
+import type { EntitySchema } from './entity.js';
+import type { FieldSchema } from './field.js';
 import { defineIndexes } from './indexes.js';
 
-export type Entities = Readonly<Record<string, EntityDeclaration>>;
+export type Entities = Readonly<Record<string, EntitySchema>>;
 
-/** A complete declaration. Regions run with it, and clients are typed from it. */
+/** A complete schema. Regions run with it, and clients are typed from it. */
 export interface Atoll<E extends Entities = Entities> {
   /** The entity types as declared. */
   readonly entities: E;
@@ -26,24 +26,24 @@ export interface Atoll<E extends Entities = Entities> {
 const entityTypesMax = 1_000;
 const fieldsMax = 256;
 
-const brand = Symbol.for('atoll.declaration');
+const brand = Symbol.for('atoll.schema');
 
 /**
  * Declares the entity types of a service. Use the result as the default export of `atoll.config.ts`.
  *
- * @throws DeclarationError with the path of the mistake
+ * @throws SchemaError with the path of the mistake
  */
 export function defineAtoll<const E extends Entities>(options: { readonly entities: E }): Atoll<E> {
   const declared = Object.entries(options.entities);
   if (declared.length > entityTypesMax) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `${declared.length} entity types are declared; the maximum is ${entityTypesMax}`,
       'entities',
     );
   }
   const entityTypes = new Map<string, EntityType>();
-  for (const [name, declaration] of declared) entityTypes.set(name, entityType(name, declaration));
+  for (const [name, schema] of declared) entityTypes.set(name, entityType(name, schema));
   return Object.freeze({ [brand]: true, entities: options.entities, entityTypes });
 }
 
@@ -55,33 +55,33 @@ export function isAtoll(value: unknown): value is Atoll {
 /**
  * Checks the laws of all custom policies. Regions would not converge with a policy that breaks one.
  *
- * @throws DeclarationError with a counterexample of the first broken law
+ * @throws SchemaError with a counterexample of the first broken law
  */
 export function checkCustomPolicies({ entities }: Atoll): void {
   for (const [name, { fields }] of Object.entries(entities)) {
-    for (const [field, declaration] of Object.entries(fields)) {
-      const broken = declaration.findBrokenLaw?.();
+    for (const [field, schema] of Object.entries(fields)) {
+      const broken = schema.findBrokenLaw?.();
       if (broken === undefined) continue;
-      throw new DeclarationError('laws_broken', broken, fieldPath(name, field));
+      throw new SchemaError('laws_broken', broken, fieldPath(name, field));
     }
   }
 }
 
-function entityType(name: string, declaration: EntityDeclaration): EntityType {
+function entityType(name: string, schema: EntitySchema): EntityType {
   const path = `entities.${name}`;
   checkName(name, 'entity type', path);
-  if (declaration?.schemaVersion === undefined)
-    throw new DeclarationError('invalid_options', 'declare the type with entity({ fields: { … } })', path);
-  const { fields, onDelete, consistency, acks, schemaVersion, partitionBy, historyDays } = declaration;
+  if (schema?.schemaVersion === undefined)
+    throw new SchemaError('invalid_options', 'declare the type with entity({ fields: { … } })', path);
+  const { fields, onDelete, consistency, acks, schemaVersion, partitionBy, historyDays } = schema;
   const named = Object.entries(fields);
   if (named.length === 0 || named.length > fieldsMax) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `${named.length} fields are declared; an entity type needs 1 to ${fieldsMax}`,
       path,
     );
   }
-  const indexes = defineIndexes(name, fields, declaration.indexes);
+  const indexes = defineIndexes(name, fields, schema.indexes);
   return {
     name,
     schemaVersion,
@@ -90,13 +90,13 @@ function entityType(name: string, declaration: EntityDeclaration): EntityType {
     ...(acks !== undefined && { acks }),
     ...(partitionBy && { partitionBy }),
     ...(historyDays !== undefined && { historyDays }),
-    ...(declaration.expires && { expires: true }),
+    ...(schema.expires && { expires: true }),
     ...(indexes.size > 0 && { indexes }),
     fields: new Map(named.map(([field, declared]) => [field, fieldOf(name, field, declared)])),
   };
 }
 
-function fieldOf(entity: string, field: string, { policy, fallback, shape }: FieldDeclaration): Field {
+function fieldOf(entity: string, field: string, { policy, fallback, shape }: FieldSchema): Field {
   checkName(field, 'field', fieldPath(entity, field));
   return { policy, ...(fallback !== undefined && { fallback }), ...(shape && { shape }) };
 }
@@ -105,7 +105,7 @@ function fieldPath(entity: string, field: string): string {
   return `entities.${entity}.fields.${field}`;
 }
 
-/** @throws DeclarationError */
+/** @throws SchemaError */
 function checkName(name: string, what: 'entity type' | 'field', path: string): void {
   if (isDeclarableName(name)) return;
   const reason =
@@ -113,5 +113,5 @@ function checkName(name: string, what: 'entity type' | 'field', path: string): v
       ? 'every JavaScript object has a property of this name'
       : 'use 1 to 64 letters, digits and _, starting with a lowercase letter';
   const detail = `invalid name '${name}' for ${what === 'field' ? 'a field' : 'an entity type'}: ${reason}`;
-  throw new DeclarationError('invalid_name', detail, path);
+  throw new SchemaError('invalid_name', detail, path);
 }

@@ -1,7 +1,7 @@
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import { historyDaysMin, type DeleteRule } from '@atoll/core/entity/entity-type.js';
-import { DeclarationError } from './declaration-error.js';
+import { SchemaError } from './schema-error.js';
 import { hasPolicy, type Fields, type OperationOf, type ValueOf } from './field.js';
 import type { Indexes, IndexesFor } from './indexes.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
@@ -12,7 +12,7 @@ type Consistency = 'eventual' | 'strong';
  * Options of an entity type.
  *
  * Once events are stored, the policies of their fields, `onDelete`, `consistency` and `partitionBy` must not change. A region does
- * not start with a declaration that cannot read its stored events (`docs/operating/deploys.md`).
+ * not start with a schema that cannot read its stored events (`docs/operating/deploys.md`).
  */
 export interface EntityOptions<
   F extends Fields,
@@ -49,17 +49,17 @@ export interface EntityOptions<
    */
   readonly partitionBy?: PartitionRule;
   /**
-   * Events are deleted after so many days, at least 7. Values do not change by that; histories, reads of the past and feeds reach back
+   * Events are compacted after so many days, at least 7. Values do not change by that; histories, point-in-time reads and feeds reach back
    * only this far (`docs/operating/retention.md`). Default: they are kept for ever.
    */
   readonly historyDays?: number;
-  /** Deletes an entity that had no change for `historyDays`, up to a day later. Declare it in all regions. Default: false. */
+  /** A TTL (time to live): deletes an entity that had no change for `historyDays`, up to a day later. Declare it in all regions. Default: false. */
   readonly expires?: boolean;
   /** Each event carries it, so that consumers know under which schema its values were written. Default: 1. */
   readonly schemaVersion?: number;
 }
 
-export interface EntityDeclaration<
+export interface EntitySchema<
   F extends Fields = Fields,
   C extends Consistency = Consistency,
   I extends Indexes = Indexes,
@@ -77,11 +77,11 @@ export interface EntityDeclaration<
 
 /** The value that a read returns. */
 export type EntityValue<E> =
-  E extends EntityDeclaration<infer F> ? { readonly [K in keyof F]: ValueOf<F[K]> } : never;
+  E extends EntitySchema<infer F> ? { readonly [K in keyof F]: ValueOf<F[K]> } : never;
 
 /** An operation that a write may send. */
 export type EntityOperation<E> =
-  E extends EntityDeclaration<infer F>
+  E extends EntitySchema<infer F>
     ? { [K in keyof F & string]: { readonly field: K } & OperationOf<F[K]> }[keyof F & string]
     : never;
 
@@ -99,35 +99,32 @@ const historyDaysMax = 36_500;
 /**
  * Declares an entity type: its fields, each with a merge policy, and its options.
  *
- * @throws DeclarationError if an option is invalid
+ * @throws SchemaError if an option is invalid
  */
 export function entity<
   const F extends Fields,
   C extends Consistency = 'eventual',
   const I extends IndexesFor<F> = Record<never, never>,
->(options: EntityOptions<F, C, I>): EntityDeclaration<F, NoInfer<C>, NoInfer<I>> {
+>(options: EntityOptions<F, C, I>): EntitySchema<F, NoInfer<C>, NoInfer<I>> {
   const { fields, onDelete = 'update-wins', consistency = 'eventual', schemaVersion = 1 } = options;
   const { acks, partitionBy, historyDays, indexes = {} as I } = options;
   if (onDelete !== 'update-wins' && onDelete !== 'delete-wins') {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `onDelete must be 'update-wins' or 'delete-wins', not '${String(onDelete)}'`,
     );
   }
   if (consistency !== 'eventual' && consistency !== 'strong') {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `consistency must be 'eventual' or 'strong', not '${String(consistency)}'`,
     );
   }
   if (acks !== undefined && (consistency !== 'strong' || !['local', '1'].includes(acks))) {
-    throw new DeclarationError(
-      'invalid_options',
-      "acks must be 'local' or '1', and needs consistency: 'strong'",
-    );
+    throw new SchemaError('invalid_options', "acks must be 'local' or '1', and needs consistency: 'strong'");
   }
   if (!Number.isInteger(schemaVersion) || schemaVersion < 1 || schemaVersion > schemaVersionMax) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `schemaVersion must be a whole number from 1 to ${schemaVersionMax}`,
     );
@@ -137,12 +134,9 @@ export function entity<
   if (historyDays !== undefined) checkHistoryDays(historyDays);
   const { expires = false } = options;
   if (typeof expires !== 'boolean' || (expires && historyDays === undefined))
-    throw new DeclarationError(
-      'invalid_options',
-      'expires must be true or false, and true needs historyDays',
-    );
+    throw new SchemaError('invalid_options', 'expires must be true or false, and true needs historyDays');
   if (partitionBy !== undefined && !isSeparator(partitionBy.idBefore)) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `partitionBy.idBefore must have 1 to ${separatorLengthMax} characters`,
     );
@@ -162,17 +156,17 @@ export function entity<
 
 function checkHistoryDays(days: number): void {
   if (Number.isInteger(days) && days >= historyDaysMin && days <= historyDaysMax) return;
-  throw new DeclarationError(
+  throw new SchemaError(
     'invalid_options',
     `historyDays must be a whole number from ${historyDaysMin} to ${historyDaysMax}; leave it out to keep all events`,
   );
 }
 
 function checkPolicies(fields: Fields | undefined): void {
-  if (fields === undefined) throw new DeclarationError('invalid_options', 'entity needs { fields: { … } }');
+  if (fields === undefined) throw new SchemaError('invalid_options', 'entity needs { fields: { … } }');
   for (const [name, field] of Object.entries(fields)) {
     if (hasPolicy(field)) continue;
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       'a field needs a merge policy, such as lastWriterWins(z.string()) or counter()',
       `fields.${name}`,
@@ -185,7 +179,7 @@ function checkLeases(fields: Fields): void {
     Object.values(fields).flatMap(({ policy }) => (isBoundedCounter(policy) ? [policy.leaseMillis] : [])),
   );
   if (leases.size > 1) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       'all bounded counters of an entity type need the same escrowLease, or none, because their escrow is revoked together',
     );

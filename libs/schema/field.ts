@@ -4,10 +4,10 @@ import type { Shape } from '@atoll/core/entity/value-shape.js';
 
 /**
  * A field with its merge policy. `Value` is the type that a read returns, `Operation` that of a write's
- * operations without the name of the field. `Keys` has the member `by` or `orderBy` if an index can use the field there, with the type of
+ * operations without the name of the field. `Keys` has the property `by` or `orderBy` if an index can use the field there, with the type of
  * the values that a query names.
  */
-export interface FieldDeclaration<Value = unknown, Operation = unknown, Keys = unknown> {
+export interface FieldSchema<Value = unknown, Operation = unknown, Keys = unknown> {
   readonly policy: AnyPolicy;
   /** Value that reads return while the field has none. */
   readonly fallback?: Json;
@@ -23,13 +23,13 @@ export interface FieldDeclaration<Value = unknown, Operation = unknown, Keys = u
   readonly '~types'?: { readonly value: Value; readonly operation: Operation; readonly keys?: Keys };
 }
 
-/** A declaration can be JavaScript, and `atoll dev` does not check its types. */
-export function hasPolicy(field: FieldDeclaration | undefined): boolean {
+/** A schema can be JavaScript, and `atoll dev` does not check its types. */
+export function hasPolicy(field: FieldSchema | undefined): boolean {
   return field?.policy !== undefined;
 }
 
-export type Fields = Readonly<Record<string, FieldDeclaration>>;
+export type Fields = Readonly<Record<string, FieldSchema>>;
 
-export type ValueOf<Field> = Field extends FieldDeclaration<infer Value, unknown> ? Value : never;
-export type OperationOf<Field> = Field extends FieldDeclaration<unknown, infer Operation> ? Operation : never;
-export type KeysOf<Field> = Field extends FieldDeclaration<unknown, unknown, infer Keys> ? Keys : never;
+export type ValueOf<Field> = Field extends FieldSchema<infer Value, unknown> ? Value : never;
+export type OperationOf<Field> = Field extends FieldSchema<unknown, infer Operation> ? Operation : never;
+export type KeysOf<Field> = Field extends FieldSchema<unknown, unknown, infer Keys> ? Keys : never;

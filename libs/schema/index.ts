@@ -1,14 +1,14 @@
-/** What a declaration (`atoll.config.ts`) imports. */
+/** What a schema (`atoll.config.ts`) imports. */
 export { defineAtoll, type Atoll, type Entities } from './define-atoll.js';
 export {
   entity,
-  type EntityDeclaration,
+  type EntitySchema,
   type EntityOperation,
   type EntityOptions,
   type EntityValue,
 } from './entity.js';
-export type { FieldDeclaration, Fields, OperationOf, ValueOf } from './field.js';
-export type { IndexDeclaration, IndexFields, IndexName, IndexRange, IndexWhere } from './indexes.js';
+export type { FieldSchema, Fields, OperationOf, ValueOf } from './field.js';
+export type { IndexSchema, IndexFields, IndexName, IndexRange, IndexWhere } from './indexes.js';
 export * from './policies.js';
-export { DeclarationError, type DeclarationCode } from './declaration-error.js';
+export { SchemaError, type SchemaErrorCode } from './schema-error.js';
 export type { StandardSchema } from './standard-schema.js';

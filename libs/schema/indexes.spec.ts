@@ -88,15 +88,15 @@ describe('the definition of an index', () => {
     [{ a: { by: ['tags', 'board'] } }, "the set 'tags' is indexed alone"],
     [{ a: { by: ['tags'], orderBy: 'votes' } }, "the set 'tags' is indexed alone"],
     [{ a: { by: ['title', 'owner'] } }, 'only one multiValue field'],
-  ])('is refused for %j', (indexes, message) => {
+  ])('is rejected for %j', (indexes, message) => {
     const declare = () => typeOf(entity({ fields, indexes: indexes as never }));
     expect(declare).toThrow(message);
-    expect(declare).toThrow(expect.objectContaining({ name: 'DeclarationError' }));
+    expect(declare).toThrow(expect.objectContaining({ name: 'SchemaError' }));
   });
 });
 
 describe('the compiler', () => {
-  it('refuses fields that an index cannot use', () => {
+  it('rejects fields that an index cannot use', () => {
     // @ts-expect-error a text document
     entity({ fields, indexes: { a: { by: ['body'] } } });
     // @ts-expect-error a text document

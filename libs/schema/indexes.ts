@@ -1,11 +1,11 @@
 import { isObject, type Json } from '@atoll/core/encoding/json.js';
 import { isDeclarableName } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition, IndexedField, KeyShape } from '@atoll/core/entity/index-definition.js';
-import { DeclarationError } from './declaration-error.js';
+import { SchemaError } from './schema-error.js';
 import type { Fields, KeysOf } from './field.js';
 
 /** Finds the entities with given values in the fields `by`, in the order of the field `orderBy` and then of their ids. */
-export interface IndexDeclaration<By extends string = string, OrderBy extends string = string> {
+export interface IndexSchema<By extends string = string, OrderBy extends string = string> {
   /**
    * Up to 4 registers, statuses, flags or counters, of which one may be a `multiValue`. Or one set, without `orderBy`. Default: none,
    * so the index has all entities.
@@ -23,10 +23,10 @@ type FieldsFor<F extends Fields, U extends Use> = {
 
 /** The indexes that a type with these fields can declare, by name. */
 export type IndexesFor<F extends Fields> = Readonly<
-  Record<string, IndexDeclaration<FieldsFor<F, 'by'>, FieldsFor<F, 'orderBy'>>>
+  Record<string, IndexSchema<FieldsFor<F, 'by'>, FieldsFor<F, 'orderBy'>>>
 >;
 
-export type Indexes = Readonly<Record<string, IndexDeclaration>>;
+export type Indexes = Readonly<Record<string, IndexSchema>>;
 
 type KeyOf<E, Name, U extends Use> = E extends { readonly fields: infer F }
   ? KeysOf<F[Name & keyof F]> extends Record<U, infer Key>
@@ -96,7 +96,7 @@ const usable: Readonly<Record<Use, string>> = {
   orderBy: 'a counter, or a register other than multiValue',
 };
 
-/** The definitions of the indexes that a type declares, by name. @throws DeclarationError */
+/** The definitions of the indexes that a type declares, by name. @throws SchemaError */
 export function defineIndexes(
   type: string,
   fields: Fields,
@@ -110,12 +110,12 @@ export function defineIndexes(
     named.map(([name, index]) => {
       if (isDeclarableName(name)) return [name, { type, ...defineIndex(fields, index, `${path}.${name}`) }];
       const detail = `invalid name '${name}' for an index: use 1 to 64 letters, digits and _, starting with a lowercase letter`;
-      throw new DeclarationError('invalid_name', detail, path);
+      throw new SchemaError('invalid_name', detail, path);
     }),
   );
 }
 
-function defineIndex(fields: Fields, index: IndexDeclaration, path: string): Omit<IndexDefinition, 'type'> {
+function defineIndex(fields: Fields, index: IndexSchema, path: string): Omit<IndexDefinition, 'type'> {
   const { by: names = [], orderBy: orderName, ...others } = { ...index };
   const [unknown] = Object.keys(others);
   if (unknown !== undefined || !Array.isArray(names) || (names.length === 0 && orderName === undefined))
@@ -145,6 +145,6 @@ function indexedField(fields: Fields, name: string, use: Use, path: string): Ind
   return { name, shape, missing: missing ?? null };
 }
 
-function invalid(detail: string, path: string): DeclarationError {
-  return new DeclarationError('invalid_index', detail, path);
+function invalid(detail: string, path: string): SchemaError {
+  return new SchemaError('invalid_index', detail, path);
 }

@@ -2,15 +2,15 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import * as core from '@atoll/core/crdt/policies.js';
 import type { FlagOptions } from '@atoll/core/crdt/collections/flag.js';
 import { allowsEverything, type Shape } from '@atoll/core/entity/value-shape.js';
-import { DeclarationError } from './declaration-error.js';
-import { hasPolicy, type FieldDeclaration, type OperationOf, type ValueOf } from './field.js';
+import { SchemaError } from './schema-error.js';
+import { hasPolicy, type FieldSchema, type OperationOf, type ValueOf } from './field.js';
 import { shapeOfSchema, withSiblings } from './schema-shape.js';
 import type { InputOf, OutputOf, StandardSchema } from './standard-schema.js';
-import { toJson, valueSchema } from './value-schema.js';
+import { toJson, toValueSchema } from './value-schema.js';
 
 export interface SetValue<Value> {
   readonly op: 'set';
-  /** `null` removes the value, also if the schema does not accept it. Reads then return the default, or null. */
+  /** `null` removes the value, also if the value schema does not accept it. Reads then return the default, or null. */
   readonly value: Value | null;
 }
 
@@ -30,7 +30,7 @@ type OrNull<Options> = Options extends { readonly default: unknown } ? never : n
 
 /**
  * A register. A later write replaces those that it had seen. Of concurrent writes, the one with the later
- * hybrid timestamp wins, and the conflict feed reports the other. Without a schema, it accepts any JSON.
+ * hybrid timestamp wins, and the conflict feed reports the other. Without a value schema, it accepts any JSON.
  *
  * @param options `{ default }`, the value that reads return while the field has none. Without it, they return `null`
  */
@@ -38,18 +38,18 @@ export function lastWriterWins<
   Schema extends StandardSchema = StandardSchema<Json>,
   const Options extends RegisterOptions<OutputOf<Schema>> = object,
 >(
-  schema?: Schema,
+  valueSchema?: Schema,
   options?: Options,
-): FieldDeclaration<
+): FieldSchema<
   OutputOf<Schema> | OrNull<Options>,
   SetValue<InputOf<Schema>>,
   SortedKeys<OutputOf<Schema> | null>
 > {
-  const checked = schema === undefined ? undefined : valueSchema(schema);
+  const checked = valueSchema === undefined ? undefined : toValueSchema(valueSchema);
   const fallback = defaultOf(options?.default, checked);
   return {
     policy: core.lastWriterWins(checked),
-    ...shaped(shapeOfSchema(schema)),
+    ...shaped(shapeOfSchema(valueSchema)),
     ...(fallback === undefined ? {} : { fallback }),
   };
 }
@@ -64,18 +64,18 @@ export function multiValue<
   Schema extends StandardSchema = StandardSchema<Json>,
   const Options extends RegisterOptions<OutputOf<Schema>> = object,
 >(
-  schema?: Schema,
+  valueSchema?: Schema,
   options?: Options,
-): FieldDeclaration<
+): FieldSchema<
   OutputOf<Schema> | { readonly siblings: readonly (OutputOf<Schema> | null)[] } | OrNull<Options>,
   SetValue<InputOf<Schema>>,
   { readonly by: OutputOf<Schema> | null }
 > {
-  const checked = schema === undefined ? undefined : valueSchema(schema);
+  const checked = valueSchema === undefined ? undefined : toValueSchema(valueSchema);
   const fallback = defaultOf(options?.default, checked);
   return {
     policy: core.multiValue(checked),
-    ...shaped(withSiblings(shapeOfSchema(schema))),
+    ...shaped(withSiblings(shapeOfSchema(valueSchema))),
     ...(fallback === undefined ? {} : { fallback }),
   };
 }
@@ -87,12 +87,12 @@ export interface Increment {
 }
 
 /** A counter without bounds. Retried increments count once. For stock and quotas, use `boundedCounter`. */
-export function counter(): FieldDeclaration<number, Increment, SortedKeys<number>> {
+export function counter(): FieldSchema<number, Increment, SortedKeys<number>> {
   return { policy: core.counter() };
 }
 
 /** A counter that only increases. */
-export function growOnlyCounter(): FieldDeclaration<number, Increment, SortedKeys<number>> {
+export function growOnlyCounter(): FieldSchema<number, Increment, SortedKeys<number>> {
   return { policy: core.growOnlyCounter() };
 }
 
@@ -131,7 +131,7 @@ const leaseMillisMax = 86_400_000;
  * from its own escrow and requests more from other regions. The initial value is the one closest to 0 within
  * the bounds.
  *
- * @throws DeclarationError if the bounds or the lease are invalid
+ * @throws SchemaError if the bounds or the lease are invalid
  */
 export function boundedCounter(options: {
   readonly min: number;
@@ -143,7 +143,7 @@ export function boundedCounter(options: {
    * majority stores it. Default: the escrow of a failed region stays unavailable until the region returns.
    */
   readonly escrowLease?: { readonly millis: number };
-}): FieldDeclaration<BoundedValue, BoundedOperation, { readonly orderBy: number }> {
+}): FieldSchema<BoundedValue, BoundedOperation, { readonly orderBy: number }> {
   const { min, max, escrowLease } = { ...options };
   const leaseMillis = escrowLease?.millis;
   const isLease = Number.isInteger(leaseMillis) && leaseMillis !== undefined;
@@ -151,14 +151,14 @@ export function boundedCounter(options: {
     escrowLease !== undefined &&
     !(isLease && leaseMillis >= leaseMillisMin && leaseMillis <= leaseMillisMax)
   ) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `escrowLease needs { millis }: a whole number from ${leaseMillisMin} to ${leaseMillisMax}`,
     );
   }
   const isBound = (bound: unknown): boolean => Number.isSafeInteger(bound);
   if (!isBound(min) || (max !== undefined && (!isBound(max) || max <= min || !isBound(max - min)))) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       'boundedCounter needs { min } or { min, max }: whole numbers with max above min',
     );
@@ -183,41 +183,41 @@ export interface SetOperation<Element> {
 /**
  * A set of texts, numbers or booleans, in which an add wins over concurrent removes.
  *
- * @param schema of one element, for example `z.int()`. Without it, elements are text for the compiler and for the command
+ * @param valueSchema of one element, for example `z.int()`. Without it, elements are text for the compiler and for the command
  *   line; clients of the API can add any scalar.
  */
 export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
-  schema?: Schema,
-): FieldDeclaration<
+  valueSchema?: Schema,
+): FieldSchema<
   readonly OutputOf<Schema>[],
   SetOperation<InputOf<Schema>>,
   { readonly by: OutputOf<Schema> }
 > {
-  return { policy: core.addWinsSet(schema && valueSchema(schema)) };
+  return { policy: core.addWinsSet(valueSchema && toValueSchema(valueSchema)) };
 }
 
 /**
  * A set in which a remove wins over concurrent adds.
  *
- * @param schema of one element, as for `addWinsSet`
+ * @param valueSchema of one element, as for `addWinsSet`
  */
 export function removeWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
-  schema?: Schema,
-): FieldDeclaration<
+  valueSchema?: Schema,
+): FieldSchema<
   readonly OutputOf<Schema>[],
   SetOperation<InputOf<Schema>>,
   { readonly by: OutputOf<Schema> }
 > {
-  return { policy: core.removeWinsSet(schema && valueSchema(schema)) };
+  return { policy: core.removeWinsSet(valueSchema && toValueSchema(valueSchema)) };
 }
 
-/** A boolean. The declaration chooses whether a concurrent enable or disable wins. */
+/** A boolean. The schema chooses whether a concurrent enable or disable wins. */
 export function flag(
   options: FlagOptions,
-): FieldDeclaration<boolean, { readonly op: 'enable' | 'disable' }, { readonly by: boolean }> {
+): FieldSchema<boolean, { readonly op: 'enable' | 'disable' }, { readonly by: boolean }> {
   const { concurrent } = { ...options };
   if (concurrent !== 'enable-wins' && concurrent !== 'disable-wins') {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       "flag needs { concurrent: 'enable-wins' } or { concurrent: 'disable-wins' }",
     );
@@ -226,7 +226,7 @@ export function flag(
 }
 
 /** A register that keeps the greatest number written. */
-export function maxRegister(): FieldDeclaration<
+export function maxRegister(): FieldSchema<
   number | null,
   { readonly op: 'raise'; readonly value: number },
   SortedKeys<number | null>
@@ -235,7 +235,7 @@ export function maxRegister(): FieldDeclaration<
 }
 
 /** A register that keeps the smallest number written. */
-export function minRegister(): FieldDeclaration<
+export function minRegister(): FieldSchema<
   number | null,
   { readonly op: 'lower'; readonly value: number },
   SortedKeys<number | null>
@@ -251,11 +251,11 @@ const statusLengthMax = 64;
  * A status that only advances in the declared order. Of concurrent advances, the furthest wins. The initial
  * value is the first status. An advance to an earlier status succeeds, and the value stays.
  *
- * @throws DeclarationError if names are missing, repeated or too long
+ * @throws SchemaError if names are missing, duplicated or too long
  */
 export function orderedStatus<const Status extends string>(
   statuses: readonly Status[],
-): FieldDeclaration<Status, { readonly op: 'advance'; readonly to: Status }, { readonly by: Status }> {
+): FieldSchema<Status, { readonly op: 'advance'; readonly to: Status }, { readonly by: Status }> {
   const named = statuses.every(
     (status) => typeof status === 'string' && status.length > 0 && status.length <= statusLengthMax,
   );
@@ -265,7 +265,7 @@ export function orderedStatus<const Status extends string>(
     statuses.length > statusesMax ||
     new Set(statuses).size !== statuses.length
   ) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       `orderedStatus needs 1 to ${statusesMax} different names of at most ${statusLengthMax} characters, from first to last`,
     );
@@ -278,7 +278,7 @@ type TextOperation =
   | { readonly op: 'update'; readonly update: string };
 
 /** A text that several users can edit at the same time. It keeps all their insertions (yjs). */
-export function text(): FieldDeclaration<string, TextOperation> {
+export function text(): FieldSchema<string, TextOperation> {
   return { policy: core.text() };
 }
 
@@ -290,23 +290,23 @@ type MapOperation<Field> =
  * A map whose entries share one policy. `addWinsMap(counter())` suits the lines of a shopping cart. A change
  * of an entry wins over a concurrent removal of its key.
  */
-export function addWinsMap<const Field extends FieldDeclaration>(
+export function addWinsMap<const Field extends FieldSchema>(
   inner: Field,
-): FieldDeclaration<Readonly<Record<string, ValueOf<Field>>>, MapOperation<Field>> {
+): FieldSchema<Readonly<Record<string, ValueOf<Field>>>, MapOperation<Field>> {
   if (!hasPolicy(inner)) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       'addWinsMap needs one merge policy for all its entries, such as counter() or lastWriterWins(z.object({ … }))',
     );
   }
   if (inner.fallback !== undefined) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       'a policy within a map cannot have a default, because unwritten keys do not exist',
     );
   }
   if (inner.policy.resetsOnDelete === true) {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_options',
       'a map cannot contain bounded counters, because a deleted one cannot be reused before all regions have seen the delete; declare an entity type instead',
     );
@@ -318,21 +318,21 @@ export function addWinsMap<const Field extends FieldDeclaration>(
 
 export { custom } from './custom.js';
 
-function shaped(shape: Shape): Pick<FieldDeclaration, 'shape'> {
+function shaped(shape: Shape): Pick<FieldSchema, 'shape'> {
   return allowsEverything(shape) ? {} : { shape };
 }
 
-type Schema = ReturnType<typeof valueSchema>;
+type Schema = ReturnType<typeof toValueSchema>;
 
-function defaultOf(value: unknown, schema: Schema | undefined): Json | undefined {
+function defaultOf(value: unknown, valueSchema: Schema | undefined): Json | undefined {
   if (value === undefined) return undefined;
   const json = toJson(value);
-  if (json === undefined) throw new DeclarationError('invalid_default', 'the default value must be JSON');
-  const checked = schema?.check(json);
+  if (json === undefined) throw new SchemaError('invalid_default', 'the default value must be JSON');
+  const checked = valueSchema?.check(json);
   if (checked?.kind === 'invalid') {
-    throw new DeclarationError(
+    throw new SchemaError(
       'invalid_default',
-      `the default value does not match the schema: ${checked.message}`,
+      `the default value does not match the value schema: ${checked.message}`,
     );
   }
   return checked === undefined ? json : checked.value;

@@ -3,10 +3,10 @@ import { allowsEverything, type Shape } from '@atoll/core/entity/value-shape.js'
 import type { StandardSchema } from './standard-schema.js';
 import { toJson } from './value-schema.js';
 
-/** Keywords with which a schema may allow more than its `properties` and `items` say. */
+/** Keywords with which a value schema may allow more than its `properties` and `items` say. */
 const widening = ['allOf', 'patternProperties', 'prefixItems', 'if', 'dependentSchemas'];
 
-/** The properties that the outputs of a schema can have. Where its library cannot say that, such as for a transform, all are allowed. */
+/** The properties that the outputs of a value schema can have. Where its library cannot say that, such as for a transform, all are allowed. */
 export function shapeOfSchema(schema: StandardSchema | undefined): Shape {
   let root: Json | undefined;
   try {
@@ -25,7 +25,7 @@ interface Place {
   readonly entered: readonly string[];
 }
 
-/** What at least one of the schemas allows. */
+/** What at least one of the value schemas allows. */
 function shapeOf(schemas: readonly Json[], { definitions, entered }: Place): Shape {
   const place = { definitions, entered: [...entered] };
   const all = schemas.flatMap((schema) => alternativesOf(schema, entered, place));

@@ -4,7 +4,7 @@ import { emptyEntity, entityValue } from '@atoll/core/entity/entity-state.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { assert as coreAssert, InvariantViolation } from '@atoll/core/encoding/assert.js';
 import { eventOf } from '@atoll/test/properties/make-event.js';
-import { DeclarationError } from './declaration-error.js';
+import { SchemaError } from './schema-error.js';
 import { isAtoll } from './define-atoll.js';
 import type { ValueOf } from './field.js';
 import * as ours from './index.js';
@@ -14,7 +14,7 @@ const theirs = await import('./index.js');
 const theirCore = await import('@atoll/core/encoding/assert.js');
 
 /** npm installs two copies if a project and the service depend on different versions. */
-describe('a declaration of another copy of this package', () => {
+describe('a schema of another copy of this package', () => {
   const atoll = theirs.defineAtoll({
     entities: { cart: theirs.entity({ fields: { lines: theirs.addWinsMap(theirs.counter()) } }) },
   });
@@ -48,7 +48,7 @@ describe('a declaration of another copy of this package', () => {
   });
 
   it('throws errors that are recognized', () => {
-    expect(() => theirs.orderedStatus([])).toThrow(DeclarationError);
+    expect(() => theirs.orderedStatus([])).toThrow(SchemaError);
     expect(theirCore.assert).not.toBe(coreAssert);
     expect(() => theirCore.assert(false, 'INV-3: streams have no gaps')).toThrow(InvariantViolation);
   });
@@ -56,9 +56,9 @@ describe('a declaration of another copy of this package', () => {
 
 it('types of fields do not depend on the copy', () => {
   /** The declaration file of another copy declares this interface again. */
-  interface OtherFieldDeclaration {
-    readonly policy: ours.FieldDeclaration['policy'];
+  interface OtherFieldSchema {
+    readonly policy: ours.FieldSchema['policy'];
     readonly '~types'?: { readonly value: number; readonly operation: { readonly op: 'increment' } };
   }
-  expectTypeOf<ValueOf<OtherFieldDeclaration>>().toEqualTypeOf<number>();
+  expectTypeOf<ValueOf<OtherFieldSchema>>().toEqualTypeOf<number>();
 });

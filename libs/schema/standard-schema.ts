@@ -1,5 +1,5 @@
 /**
- * The part of Standard Schema (standardschema.dev, version 1) that declarations use. zod, valibot, arktype
+ * The part of Standard Schema (standardschema.dev, version 1) that Atoll uses. zod, valibot, arktype
  * and others implement it. The specification recommends copying its types instead of depending on a package.
  */
 export interface StandardSchema<Input = unknown, Output = Input> {

@@ -1,7 +1,7 @@
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
-import { DeclarationError } from './declaration-error.js';
+import { SchemaError } from './schema-error.js';
 import { jsonExamples, otherExamples } from './example-values.js';
 import type { StandardIssue, StandardSchema } from './standard-schema.js';
 
@@ -11,12 +11,12 @@ type Checked = ReturnType<ValueSchema['check']>;
  * Adapts a Standard Schema to the interface of `@atoll/core`: synchronous, with JSON values and JSON
  * pointers.
  *
- * The stored value is the schema's output, for example a trimmed string. Clients may send back what they have read, so the schema
+ * The stored value is the value schema's output, for example a trimmed string. Clients may send back what they have read, so the value schema
  * must accept its output without changing it again.
  *
- * @throws DeclarationError if the value is not a Standard Schema, validates asynchronously, or accepts no value that can be stored
+ * @throws SchemaError if the value is not a Standard Schema, validates asynchronously, or accepts no value that can be stored
  */
-export function valueSchema(schema: StandardSchema): ValueSchema {
+export function toValueSchema(schema: StandardSchema): ValueSchema {
   const standard = readStandard(schema);
   assertUsable(standard);
   return { description: describe(standard), check: (value) => check(standard, value) };
@@ -29,16 +29,16 @@ function readStandard(schema: unknown): Standard {
   if (isRecord(standard) && standard.version === 1 && typeof standard.validate === 'function') {
     return standard as unknown as Standard;
   }
-  throw new DeclarationError(
-    'invalid_schema',
-    'a schema must be a Standard Schema, for example z.string() of zod 4',
+  throw new SchemaError(
+    'invalid_value_schema',
+    'a value schema must be a Standard Schema, for example z.string() of zod 4',
   );
 }
 
-function asynchronous(): DeclarationError {
-  return new DeclarationError(
-    'invalid_schema',
-    'the schema validates asynchronously; a merge policy decides without waiting, so only synchronous checks can be used',
+function asynchronous(): SchemaError {
+  return new SchemaError(
+    'invalid_value_schema',
+    'the value schema validates asynchronously; a merge policy decides without waiting, so only synchronous checks can be used',
   );
 }
 
@@ -47,13 +47,13 @@ function check(standard: Standard, value: Json): Checked {
   if (isThenable(result)) throw asynchronous();
   if (result.issues !== undefined) return invalid(result.issues);
   const json = toJson(result.value);
-  if (json === undefined) return refusal("the schema's output for this value is not JSON");
+  if (json === undefined) return rejection("the value schema's output for this value is not JSON");
   if (sameJson(json, value) || keeps(standard, json)) return { kind: 'valid', value: json };
-  return refusal('the schema does not accept its own output for this value unchanged');
+  return rejection('the value schema does not accept its own output for this value unchanged');
 }
 
 /**
- * Tries examples, so that a schema with which every write would fail is refused here. `z.coerce.date()` accepts a text and makes a
+ * Tries examples, so that a value schema with which every write would fail is rejected here. `z.coerce.date()` accepts a text and makes a
  * Date of it, which is not JSON.
  */
 function assertUsable(standard: Standard): void {
@@ -67,13 +67,15 @@ function assertUsable(standard: Standard): void {
   if (accepted.length === 0 && tried.some(({ isPromise }) => isPromise)) throw asynchronous();
   const checked = accepted.map(({ value }) => check(standard, value));
   if (checked.some(({ kind }) => kind === 'valid')) return;
-  const [refused] = checked;
+  const [rejected] = checked;
   const needsOther = otherExamples(schema).some((value) => tryExample(standard, value).isAccepted);
-  if (refused === undefined && !needsOther) return;
+  if (rejected === undefined && !needsOther) return;
   const reason =
-    refused?.kind === 'invalid' ? refused.message : 'the schema accepts only values that are not JSON';
-  throw new DeclarationError(
-    'invalid_schema',
+    rejected?.kind === 'invalid'
+      ? rejected.message
+      : 'the value schema accepts only values that are not JSON';
+  throw new SchemaError(
+    'invalid_value_schema',
     `no write would succeed: ${reason}. Declare the stored form, for example z.iso.datetime() for a date`,
   );
 }
@@ -102,7 +104,7 @@ function inputSchema(standard: Standard): Json {
   }
 }
 
-function refusal(message: string): Checked {
+function rejection(message: string): Checked {
   return { kind: 'invalid', path: '', message };
 }
 
@@ -134,7 +136,7 @@ function pointer(path: NonNullable<StandardIssue['path']>): string {
     .join('');
 }
 
-/** Describes a schema for people and tools. Code within a schema (refinements, transforms) is not included. */
+/** Describes a value schema for users and tools. Code within a value schema (refinements, transforms) is not included. */
 function describe(standard: Standard): Json {
   try {
     const json = toJson(standard.jsonSchema?.input({ target: 'draft-2020-12' }));

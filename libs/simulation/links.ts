@@ -43,7 +43,7 @@ export class FixedLinks implements Links {
     this.#cut.delete(`${from}>${to}`);
   }
 
-  /** Cuts a region off from others, in both directions. */
+  /** Partitions a region from others, in both directions. */
   isolate(region: string, others: readonly string[]): void {
     for (const other of others) {
       this.cut(region, other);

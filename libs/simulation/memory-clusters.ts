@@ -3,7 +3,7 @@ import type { Clock } from '@atoll/engine/ports/clock.js';
 import { topicOf, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { FixedLinks, type Links } from './links.js';
 
-/** A stored record. Only records that a test injected lack a `proof`. */
+/** A stored record. Only records that a test injected have no `proof`. */
 export interface ClusterRecord {
   readonly key: string;
   readonly value: Uint8Array;

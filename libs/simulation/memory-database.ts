@@ -11,13 +11,13 @@ import {
 } from '@atoll/core/entity/type-compatibility.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
-import type { CopyProgress } from '@atoll/core/lifecycle/copy-progress.js';
+import type { BootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progress.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
-import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
+import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import type { IndexProgress } from '@atoll/engine/ports/entity-indexes.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import {
-  CommitRefused,
+  CommitRejected,
   type CheckpointRow,
   type ConflictRow,
   type CursorRow,
@@ -27,7 +27,7 @@ import {
   type ShardCommit,
   type UnappliedRow,
 } from '@atoll/engine/ports/event-log.js';
-import type { ErasureRow, LastDeleted, Mark } from '@atoll/engine/ports/retention-log.js';
+import type { ErasureRow, LastCompacted, Watermark } from '@atoll/engine/ports/retention-log.js';
 import { assertCommitRules } from '@atoll/engine/ports/shard-commit-rules.js';
 
 /** A stored event. Readers decode the bytes again, as with a real database. */
@@ -66,9 +66,9 @@ export interface ShardTable {
   readonly erasures: Map<string, ErasureRow>;
   arrivals: number;
   /** By actor and type. */
-  readonly lastDeleted: Map<string, LastDeleted>;
+  readonly lastCompacted: Map<string, LastCompacted>;
   /** The newest last. */
-  marks: readonly Mark[];
+  watermarks: readonly Watermark[];
   readonly retentionProgress: Map<string, VersionVector>;
 }
 
@@ -79,7 +79,7 @@ export interface IndexRecord {
 }
 
 export interface MemoryDatabaseOptions {
-  readonly system?: string;
+  readonly deployment?: string;
   readonly region: string;
   readonly actor: Actor;
   readonly shards: number;
@@ -103,7 +103,7 @@ export class MemoryDatabase {
   readonly conflicts = new Map<string, ConflictRow>();
   readonly checkpoints = new Map<string, CheckpointRow>();
   readonly verificationRecords = new Map<string, string>();
-  readonly bases = new Map<string, CheckpointRow>();
+  readonly baseSnapshots = new Map<string, CheckpointRow>();
   readonly types = new Map<string, TypeDescription>();
   /** By the identity of the definition. */
   readonly indexes = new Map<string, IndexRecord>();
@@ -122,15 +122,20 @@ export class MemoryDatabase {
   /** Number of the present start of the server, and of the last one that was checked. */
   serverStart = 0;
   checkedServerStart = 0;
-  /** What it has of another database, see `MemoryCopyTarget`. */
-  copying:
-    | { steps: number; progress: CopyProgress; tables: string; readonly events: Map<string, EventRecord> }
+  /** What it has of another database, see `MemoryBootstrapTarget`. */
+  bootstrapping:
+    | {
+        steps: number;
+        progress: BootstrapProgress;
+        tables: string;
+        readonly events: Map<string, EventRecord>;
+      }
     | undefined;
   snapshotsOpened = 0;
 
   constructor(options: MemoryDatabaseOptions) {
-    const { system = defaultSystem, region, actor, shards } = options;
-    this.identity = { system, region, actor, shards };
+    const { deployment = defaultDeployment, region, actor, shards } = options;
+    this.identity = { deployment, region, actor, shards };
     this.nowMillis = options.nowMillis;
     this.shards = Array.from({ length: options.shards }, emptyShard);
   }
@@ -189,12 +194,12 @@ export class MemoryDatabase {
       table.leaseUntilMillis = -Infinity;
       table.lastSeq = 0;
       table.publishedOffsets.clear();
-      const successions = new Map([...table.actors.successions, ...own]);
-      table.actors = { ...table.actors, isJoined: false, successions };
+      const replacementRecords = new Map([...table.actors.replacementRecords, ...own]);
+      table.actors = { ...table.actors, isJoined: false, replacementRecords };
     }
   }
 
-  /** False if a process with this declaration refuses to start, because it cannot read an event that the region has applied. */
+  /** False if a process with this schema does not start, because it cannot read an event that the region has applied. */
   canRead(types: EntityTypes): boolean {
     return [...this.types.values()].every((stored) => {
       const type = types.get(stored.name);
@@ -206,7 +211,7 @@ export class MemoryDatabase {
   }
 
   private hasApplied(type: string, field: string | undefined): boolean {
-    if (field === undefined && [...this.bases.values()].some(({ entity }) => entity.type === type))
+    if (field === undefined && [...this.baseSnapshots.values()].some(({ entity }) => entity.type === type))
       return true;
     return this.shards.some(({ events, discarded, unapplied }) =>
       [...events.values()].flat().some((record) => {
@@ -219,7 +224,7 @@ export class MemoryDatabase {
     );
   }
 
-  /** What a process does when it opens the database, after the check that its declaration can read all events. */
+  /** What a process does when it opens the database, after the check that its schema can read all events. */
   declareTypes(types: EntityTypes): void {
     for (const type of types.values()) {
       const now = describeType(type);
@@ -247,7 +252,7 @@ export class MemoryDatabase {
     const matching = parts.filter((part) => fenceMatches(this.shard(part.shard), part));
     const kept = isAllOrNone && matching.length < parts.length ? [] : matching;
     const seen = new Set<string>();
-    for (const part of kept) this.refuseBadRows(part, seen);
+    for (const part of kept) this.rejectBadRows(part, seen);
     for (const part of kept) this.apply(part);
     return parts
       .filter((part) => !kept.includes(part))
@@ -256,24 +261,24 @@ export class MemoryDatabase {
   }
 
   /** `seen` has the keys of all rows of this transaction, because keys are unique across shards. */
-  private refuseBadRows(part: ShardCommit, seen: Set<string>): void {
+  private rejectBadRows(part: ShardCommit, seen: Set<string>): void {
     const events = this.shard(part.shard).events;
     for (const { event } of part.events) {
       const key = `${part.shard} ${dotKey(event.dot)}`;
       const taken = seen.has(key) || findSeq(events.get(event.dot.actor) ?? [], event.dot.seq).found;
-      if (taken) throw new CommitRefused(`event ${key} of shard ${part.shard} is stored already`);
+      if (taken) throw new CommitRejected(`event ${key} of shard ${part.shard} is stored already`);
       seen.add(key);
-      refuseUnstorable(event.entity.type, event.entity.id);
+      rejectUnstorable(event.entity.type, event.entity.id);
     }
     for (const row of part.mutations) {
       const key = `${row.id}\n${mutationKey(row)}`;
       const taken = seen.has(key) || this.mutations.get(row.id)?.has(mutationKey(row)) === true;
-      if (taken) throw new CommitRefused(`mutation ${row.id} is recorded already for ${row.dot.actor}`);
+      if (taken) throw new CommitRejected(`mutation ${row.id} is recorded already for ${row.dot.actor}`);
       seen.add(key);
-      refuseUnstorable(row.id, row.digest, row.entity.type, row.entity.id);
+      rejectUnstorable(row.id, row.digest, row.entity.type, row.entity.id);
     }
-    for (const row of part.receivedKeys) refuseUnstorable(row.id, row.digest, row.entity.type, row.entity.id);
-    for (const row of part.entities) refuseUnstorable(row.entity.type, row.entity.id);
+    for (const row of part.receivedKeys) rejectUnstorable(row.id, row.digest, row.entity.type, row.entity.id);
+    for (const row of part.entities) rejectUnstorable(row.entity.type, row.entity.id);
   }
 
   private apply(part: ShardCommit): void {
@@ -287,8 +292,8 @@ export class MemoryDatabase {
     for (const row of part.unapplied) table.unapplied.set(dotKey(row.dot), row);
     for (const dot of part.newlyApplied) table.unapplied.delete(dotKey(dot));
     for (const row of [...part.mutations, ...part.receivedKeys]) {
-      const copies = this.mutations.get(row.id) ?? new Map<string, MutationRow>();
-      this.mutations.set(row.id, copies.set(mutationKey(row), row));
+      const attempts = this.mutations.get(row.id) ?? new Map<string, MutationRow>();
+      this.mutations.set(row.id, attempts.set(mutationKey(row), row));
     }
     if (part.promised !== undefined) table.promised = part.promised;
     for (const row of part.discarded) table.discarded.set(dotKey(row.dot), row);
@@ -335,8 +340,8 @@ function emptyShard(): ShardTable {
     discarded: new Map(),
     erasures: new Map(),
     arrivals: 0,
-    lastDeleted: new Map(),
-    marks: [],
+    lastCompacted: new Map(),
+    watermarks: [],
     retentionProgress: new Map(),
   };
 }
@@ -383,9 +388,9 @@ export function findSeq(
 }
 
 /** Postgres cannot store U+0000 in text. */
-function refuseUnstorable(...texts: readonly string[]): void {
+function rejectUnstorable(...texts: readonly string[]): void {
   if (texts.some((text) => text.includes('\0')))
-    throw new CommitRefused('a text with U+0000 cannot be stored');
+    throw new CommitRejected('a text with U+0000 cannot be stored');
 }
 
 function mutationKey(row: MutationRow): string {

@@ -48,7 +48,7 @@ import {
   type EventsOfEntity,
   type PageSize,
 } from '@atoll/engine/ports/verification.js';
-import { MemoryCopySource } from './memory-copy.js';
+import { MemoryBootstrapSource } from './memory-bootstrap.js';
 import {
   compareMutations,
   findSeq,
@@ -88,13 +88,13 @@ const orderOf = (id: string): string => Buffer.from(id).toString('latin1');
  */
 export class MemoryEventLog extends MemoryRetention implements EventLog {
   readonly identity: RegionIdentity;
-  readonly copySource: MemoryCopySource;
+  readonly bootstrapSource: MemoryBootstrapSource;
   private sorted = { keys: [] as readonly string[], entities: [] as readonly OrderedEntity[] };
 
   constructor(database: MemoryDatabase) {
     super(database);
     this.identity = database.identity;
-    this.copySource = new MemoryCopySource(database);
+    this.bootstrapSource = new MemoryBootstrapSource(database);
   }
 
   async takeOver(
@@ -429,11 +429,11 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
 
   /** Sorts again only if the keys have changed. A verification of 100,000 entities reads thousands of pages. */
   private entitiesInOrder(): readonly OrderedEntity[] {
-    const { entities, bases } = this.database;
-    const keys = [...entities.keys(), ...bases.keys()];
+    const { entities, baseSnapshots } = this.database;
+    const keys = [...entities.keys(), ...baseSnapshots.keys()];
     if (keys.length !== this.sorted.keys.length || keys.some((key, at) => key !== this.sorted.keys[at])) {
       const all = [...new Set(keys)].map((key) => {
-        const { entity } = entities.get(key) ?? bases.get(key)!;
+        const { entity } = entities.get(key) ?? baseSnapshots.get(key)!;
         return { key, entity, order: orderOf(entity.id) };
       });
       this.sorted = { keys, entities: all.sort((a, b) => compareUtf8(a.entity.id, b.entity.id)) };
@@ -474,13 +474,24 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     history.sort((a, b) => a.arrival - b.arrival);
   }
 
-  async replaceEntity({ entity, shard, fence, row, baseBefore, base }: EntityReplacement): Promise<boolean> {
-    const { entities, bases, checkpoints } = this.database;
+  async replaceEntity({
+    entity,
+    shard,
+    fence,
+    row,
+    baseSnapshotBefore,
+    baseSnapshot,
+  }: EntityReplacement): Promise<boolean> {
+    const { entities, baseSnapshots, checkpoints } = this.database;
     const { ownerEpoch, batch } = this.database.shard(shard);
     const key = entityKey(entity);
-    if (ownerEpoch !== fence.ownerEpoch || batch !== fence.batch || bases.get(key)?.state !== baseBefore)
+    if (
+      ownerEpoch !== fence.ownerEpoch ||
+      batch !== fence.batch ||
+      baseSnapshots.get(key)?.state !== baseSnapshotBefore
+    )
       return false;
-    if (base) bases.set(key, { entity, shard, ...base });
+    if (baseSnapshot) baseSnapshots.set(key, { entity, shard, ...baseSnapshot });
     checkpoints.delete(key);
     if (row) entities.set(key, { entity, shard, ...row });
     else entities.delete(key);
@@ -574,14 +585,14 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     database.mutationHorizonMillis = Math.max(database.mutationHorizonMillis, horizonMillis);
     if (!database.isServerChecked) return 0;
     let dropped = 0;
-    for (const [id, copies] of database.mutations) {
-      for (const [key, row] of copies) {
+    for (const [id, attempts] of database.mutations) {
+      for (const [key, row] of attempts) {
         if (row.createdMillis > horizonMillis || !includes(stable.get(row.shard) ?? emptyVector, row.dot))
           continue;
-        copies.delete(key);
+        attempts.delete(key);
         dropped += 1;
       }
-      if (copies.size === 0) database.mutations.delete(id);
+      if (attempts.size === 0) database.mutations.delete(id);
     }
     return dropped;
   }

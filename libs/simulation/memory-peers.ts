@@ -33,7 +33,7 @@ export function receiveMessage(handle: () => void): void {
   }
 }
 
-export interface MemberProcess {
+export interface NetworkProcess {
   readonly region: string;
   /** Address for other processes of the region; unique in the network. */
   readonly address: string;
@@ -55,7 +55,7 @@ export class MemoryNetwork {
   readonly callTimeoutMillis: number;
   /** How much later than requested a timeout fires, as in a busy process. */
   timeoutDelayMillis = 0;
-  readonly #members = new Map<string, MemoryPeers>();
+  readonly #processes = new Map<string, MemoryPeers>();
 
   constructor(options: MemoryNetworkOptions) {
     this.regions = options.regions;
@@ -64,20 +64,20 @@ export class MemoryNetwork {
     this.callTimeoutMillis = options.callTimeoutMillis ?? 3000;
   }
 
-  join(process: MemberProcess): MemoryPeers {
-    assert(!this.#members.has(process.address), `${process.address} is in the network already`);
-    const member = new MemoryPeers(this, process, () => this.#members.delete(process.address));
-    this.#members.set(process.address, member);
-    return member;
+  join(process: NetworkProcess): MemoryPeers {
+    assert(!this.#processes.has(process.address), `${process.address} is in the network already`);
+    const peers = new MemoryPeers(this, process, () => this.#processes.delete(process.address));
+    this.#processes.set(process.address, peers);
+    return peers;
   }
 
   at(address: string): MemoryPeers | undefined {
-    return this.#members.get(address);
+    return this.#processes.get(address);
   }
 
   /** Processes of a region that are not hidden. */
   of(region: string): readonly MemoryPeers[] {
-    return [...this.#members.values()].filter((member) => member.region === region && !member.isHidden);
+    return [...this.#processes.values()].filter((peers) => peers.region === region && !peers.isHidden);
   }
 }
 
@@ -85,7 +85,7 @@ export class MemoryNetwork {
 export class MemoryPeers implements Peers, LocalProcesses {
   readonly region: string;
   readonly #network: MemoryNetwork;
-  readonly #process: MemberProcess;
+  readonly #process: NetworkProcess;
   readonly #leave: () => void;
   readonly #listeners: ((heartbeat: Heartbeat) => void)[] = [];
   readonly #ackListeners: ((region: string, ack: Ack) => void)[] = [];
@@ -93,7 +93,7 @@ export class MemoryPeers implements Peers, LocalProcesses {
   readonly #openCalls = new Set<() => void>();
   #alive = true;
 
-  constructor(network: MemoryNetwork, process: MemberProcess, leave: () => void) {
+  constructor(network: MemoryNetwork, process: NetworkProcess, leave: () => void) {
     this.region = process.region;
     this.#network = network;
     this.#process = process;

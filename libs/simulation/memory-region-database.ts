@@ -1,14 +1,14 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { formatEpoch, parseEpoch } from '@atoll/core/consensus/epoch.js';
 import type { DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
-import { MemoryCopyTarget } from './memory-copy.js';
+import { MemoryBootstrapTarget } from './memory-bootstrap.js';
 import type { MemoryDatabase } from './memory-database.js';
 
 /** The identity of a database in memory, as one process uses it. */
 export class MemoryRegionDatabase implements RegionDatabase {
   /** The actor with which the process has started. */
   private readonly actor: Actor;
-  readonly copy: MemoryCopyTarget;
+  readonly bootstrap: MemoryBootstrapTarget;
 
   /** @param newActor returns an actor that no database has had */
   constructor(
@@ -16,13 +16,13 @@ export class MemoryRegionDatabase implements RegionDatabase {
     private readonly newActor: () => Actor,
   ) {
     this.actor = database.identity.actor;
-    this.copy = new MemoryCopyTarget(database, newActor);
+    this.bootstrap = new MemoryBootstrapTarget(database, newActor);
   }
 
   async read(): Promise<DatabaseState> {
     const { identity, isConfirmed, serverStart, isServerChecked, renewals, loss } = this.database;
     const { actor } = identity;
-    const isCopying = this.database.copying !== undefined;
+    const isBootstrapping = this.database.bootstrapping !== undefined;
     return {
       actor,
       isConfirmed,
@@ -30,7 +30,7 @@ export class MemoryRegionDatabase implements RegionDatabase {
       isServerChecked,
       renewals,
       loss,
-      isCopying,
+      isBootstrapping,
     };
   }
 
@@ -50,7 +50,7 @@ export class MemoryRegionDatabase implements RegionDatabase {
   }
 
   async replaceActor(replaces: readonly Actor[]): Promise<boolean> {
-    if (this.database.identity.actor !== this.actor || this.database.copying) return false;
+    if (this.database.identity.actor !== this.actor || this.database.bootstrapping) return false;
     this.database.replaceActor(this.newActor(), replaces);
     return true;
   }

@@ -4,25 +4,28 @@ import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type {
-  BaseChange,
+  BaseSnapshotChange,
   ErasureRow,
-  LastDeleted,
-  Mark,
+  LastCompacted,
+  Watermark,
   OwnedShard,
   RetentionLog,
   StreamPart,
 } from '@atoll/engine/ports/retention-log.js';
 import { findSeq, type MemoryDatabase, type ShardTable } from './memory-database.js';
 
-/** The part of `MemoryEventLog` that deletes old events. */
+/** The part of `MemoryEventLog` that compacts the log. */
 export class MemoryRetention implements RetentionLog {
   constructor(protected readonly database: MemoryDatabase) {}
 
-  async bases(entities: readonly EntityRef[], bytesMax: number): ReturnType<RetentionLog['bases']> {
+  async baseSnapshots(
+    entities: readonly EntityRef[],
+    bytesMax: number,
+  ): ReturnType<RetentionLog['baseSnapshots']> {
     const found: (string | undefined)[] = [];
     let bytes = 0;
     for (const entity of entities) {
-      const state = this.database.bases.get(entityKey(entity))?.state;
+      const state = this.database.baseSnapshots.get(entityKey(entity))?.state;
       found.push(state);
       bytes += Buffer.byteLength(state ?? '');
       if (bytes >= bytesMax) break;
@@ -30,16 +33,16 @@ export class MemoryRetention implements RetentionLog {
     return found;
   }
 
-  async deleteEvents(owner: OwnedShard, changes: readonly BaseChange[]): Promise<number> {
+  async compactEvents(owner: OwnedShard, changes: readonly BaseSnapshotChange[]): Promise<number> {
     const table = this.tableOf(owner);
     if (!table) return 0;
     const { shard } = owner;
-    const { bases, checkpoints, conflicts } = this.database;
+    const { baseSnapshots, checkpoints, conflicts } = this.database;
     let deleted = 0;
-    for (const { entity, base, events, eventsBefore, upTo, kept, untilMillis } of changes) {
+    for (const { entity, baseSnapshot, events, eventsBefore, upTo, kept, untilMillis } of changes) {
       const key = entityKey(entity);
-      if (![eventsBefore, events].includes(bases.get(key)?.events ?? 0)) continue;
-      bases.set(key, { entity, shard, events, state: base });
+      if (![eventsBefore, events].includes(baseSnapshots.get(key)?.events ?? 0)) continue;
+      baseSnapshots.set(key, { entity, shard, events, state: baseSnapshot });
       if ((checkpoints.get(key)?.events ?? Infinity) <= events) checkpoints.delete(key);
       for (const [id, conflict] of conflicts) {
         const resolver = entityKey(conflict.entity) === key && resolvedBy(conflict.resolutions);
@@ -70,22 +73,22 @@ export class MemoryRetention implements RetentionLog {
     return deleted;
   }
 
-  async lastDeleted(shard?: number): Promise<readonly LastDeleted[]> {
+  async lastCompacted(shard?: number): Promise<readonly LastCompacted[]> {
     const tables = shard === undefined ? this.database.shards : [this.database.shard(shard)];
-    return tables.flatMap(({ lastDeleted }) =>
-      [...lastDeleted.values()].sort(
+    return tables.flatMap(({ lastCompacted }) =>
+      [...lastCompacted.values()].sort(
         (a, b) => compareDots({ ...a.dot, seq: 0 }, { ...b.dot, seq: 0 }) || compareUtf8(a.type, b.type),
       ),
     );
   }
 
-  async marks(shard: number, ages: readonly number[]): Promise<readonly (Mark | undefined)[]> {
-    return ages.map((age) => this.database.shard(shard).marks.at(-1 - age));
+  async watermarks(shard: number, ages: readonly number[]): Promise<readonly (Watermark | undefined)[]> {
+    return ages.map((age) => this.database.shard(shard).watermarks.at(-1 - age));
   }
 
-  async addMark(owner: OwnedShard, mark: Mark, ageMax: number): Promise<void> {
+  async addWatermark(owner: OwnedShard, watermark: Watermark, ageMax: number): Promise<void> {
     const table = this.tableOf(owner);
-    if (table) table.marks = [...table.marks, mark].slice(-1 - ageMax);
+    if (table) table.watermarks = [...table.watermarks, watermark].slice(-1 - ageMax);
   }
 
   async entitiesIn({ shard, actor, from, to }: StreamPart, type: string): Promise<readonly string[]> {
@@ -144,9 +147,9 @@ export function removeEvents(table: ShardTable, entity: EntityRef, isRemoved: (d
   return removed.length;
 }
 
-function raise({ lastDeleted }: ShardTable, row: LastDeleted): void {
+function raise({ lastCompacted }: ShardTable, row: LastCompacted): void {
   const key = `${row.dot.actor} ${row.type}`;
-  const before = lastDeleted.get(key) ?? row;
+  const before = lastCompacted.get(key) ?? row;
   const dot = before.dot.seq > row.dot.seq ? before.dot : row.dot;
-  lastDeleted.set(key, { ...row, dot, untilMillis: Math.max(before.untilMillis, row.untilMillis) });
+  lastCompacted.set(key, { ...row, dot, untilMillis: Math.max(before.untilMillis, row.untilMillis) });
 }

@@ -31,8 +31,8 @@ export interface MemoryWorldOptions {
   readonly types?: EntityTypes;
   readonly shards?: number;
   readonly linkMillis?: number;
-  /** Initial members of strong shards. Absent: all regions. */
-  readonly strongMembers?: Memberships;
+  /** Initial voters of strong shards. Absent: all regions. */
+  readonly voters?: Memberships;
   /** The region that leads strong shards whenever it can. */
   readonly preferredLeader?: string;
   readonly limits?: Partial<Limits>;
@@ -107,7 +107,7 @@ export class MemoryWorld {
   private readonly shards: number;
   private readonly skews = new Map<string, number>();
   private readonly losingClusters = new Set<string>();
-  /** Regions whose databases refuse all calls. */
+  /** Regions whose databases reject all calls. */
   readonly stoppedDatabases = new Set<string>();
   /** Regions whose databases answer reads and renew leases, but store nothing more. */
   readonly fullDisks = new Set<string>();
@@ -154,7 +154,7 @@ export class MemoryWorld {
   /** Stops a region with one process, and starts it again with its database. */
   async restart(region: string): Promise<void> {
     await this.run(this.running(region).stop());
-    for (const member of this.network.of(region)) member.crash();
+    for (const peers of this.network.of(region)) peers.crash();
     await this.start(region);
   }
 
@@ -163,7 +163,7 @@ export class MemoryWorld {
     this.network.regions = this.network.regions.filter((other) => other !== region);
     for (const [name, process] of this.processes) {
       await this.run(process.stop());
-      for (const member of this.network.of(name)) member.crash();
+      for (const peers of this.network.of(name)) peers.crash();
     }
     this.processes.clear();
     this.databases.delete(region);
@@ -174,7 +174,7 @@ export class MemoryWorld {
   /** Restarts a region whose volume was restored from a snapshot. */
   async restore(region: string, snapshot: MemoryDatabase): Promise<void> {
     await this.run(this.running(region).stop());
-    for (const member of this.network.of(region)) member.crash();
+    for (const peers of this.network.of(region)) peers.crash();
     this.databases.set(region, snapshot);
     await this.start(region);
   }
@@ -229,7 +229,7 @@ export class MemoryWorld {
     });
     const { observe = (_region: string, ports: RegionPorts) => ports } = this.options;
     const log = new MemoryEventLog(database);
-    log.copySource.isAlive = () => this.telemetry.get(name) === telemetry;
+    log.bootstrapSource.isAlive = () => this.telemetry.get(name) === telemetry;
     const ports = observe(region, {
       log: this.withOutages(region, this.withPausableReads(region, log)),
       transport: this.withPausableDeliveries(region, new MemoryTransport(this.clusters, region)),
@@ -251,7 +251,7 @@ export class MemoryWorld {
       address,
       types,
       allRegions: this.network.regions,
-      ...(this.options.strongMembers && { strongMembers: this.options.strongMembers }),
+      ...(this.options.voters && { voters: this.options.voters }),
       preferredLeader: this.options.preferredLeader,
       protocol: protocols?.get(name) ?? protocols?.get(region),
       limits: { ...limitsDefault, ...this.options.limits },
@@ -292,11 +292,11 @@ export class MemoryWorld {
   private withOutages(region: string, log: MemoryEventLog): MemoryEventLog {
     return new Proxy(log, {
       get: (target, key: keyof MemoryEventLog) => {
-        const member: unknown = target[key];
-        if (typeof member !== 'function') return member;
+        const property: unknown = target[key];
+        if (typeof property !== 'function') return property;
         if (this.fullDisks.has(region) && (key === 'commit' || key === 'checkWritable'))
           return () => Promise.reject(new LogUnavailable('No space left on device [53100]'));
-        if (!this.stoppedDatabases.has(region)) return member.bind(target) as unknown;
+        if (!this.stoppedDatabases.has(region)) return property.bind(target) as unknown;
         return () => Promise.reject(new LogUnavailable('the database is stopped'));
       },
     });

@@ -13,7 +13,7 @@ export function regionContext(given: Partial<RegionContext>): RegionContext {
   const telemetry = given.telemetry ?? new MemoryTelemetry();
   const context: Partial<RegionContext> = {
     clock,
-    identity: { system: 'default', region: 'eu', actor: 'eu~1', shards: 1 },
+    identity: { deployment: 'default', region: 'eu', actor: 'eu~1', shards: 1 },
     processId: 'eu-1',
     telemetry,
     progress: new ProgressSignal(clock),

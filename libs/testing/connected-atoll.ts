@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { RequestRefused, type Session } from '@atoll/client';
+import { RequestRejected, type Session } from '@atoll/client';
 import {
   awaitConvergence,
   createRegionClient,
@@ -11,10 +11,10 @@ import {
 } from '@atoll/client/admin';
 import { combineRegions, retryRead } from '@atoll/client/internal';
 
-/** Regions that are running, wherever that is. `D` is the type of the declaration. */
-export interface ConnectedAtoll<D = unknown, Region extends string = string> {
+/** Regions that are running, wherever that is. `S` is the type of the schema. */
+export interface ConnectedAtoll<S = unknown, Region extends string = string> {
   /** A session of each region, which uses no other region. `cutClients` does not affect it. */
-  readonly in: Readonly<Record<Region, Session<D>>>;
+  readonly in: Readonly<Record<Region, Session<S>>>;
   /** The base URL of each region, as `connectAtoll` takes them. */
   readonly regions: Readonly<Record<Region, string>>;
   /** The admin address of each region, for `atoll status --endpoint`. It also leads to processes that are not ready. */
@@ -43,39 +43,44 @@ export interface ConnectedAtoll<D = unknown, Region extends string = string> {
    */
   remove(region: Region): Promise<void>;
   /** Does the same in every region, and returns the results in the order of the regions. */
-  everywhere<T>(work: (session: Session<D>, region: Region) => Promise<T>): Promise<T[]>;
+  everywhere<T>(work: (session: Session<S>, region: Region) => Promise<T>): Promise<T[]>;
 }
 
 const convergedMillisDefault = 30_000;
 const readyPollMillis = 100;
 
 /** Connects to running regions. `close` ends the connections. */
-export function connectRegions<D, Region extends string>(
+export function connectRegions<S, Region extends string>(
   {
     regions: urls,
     adminRegions,
     token,
-  }: Pick<ConnectedAtoll<D, Region>, 'regions' | 'adminRegions' | 'token'>,
-  systemName?: string,
+  }: Pick<ConnectedAtoll<S, Region>, 'regions' | 'adminRegions' | 'token'>,
+  deploymentName?: string,
 ): {
-  readonly atoll: ConnectedAtoll<D, Region>;
+  readonly atoll: ConnectedAtoll<S, Region>;
   /** Of the admin addresses. */
   readonly regionClients: readonly RegionClient[];
-  /** @throws RequestRefused `wrong_region` if an address leads to another region or system */
+  /** @throws RequestRejected `wrong_region` if an address leads to another region or deployment */
   readonly checkAddresses: () => Promise<unknown>;
   readonly close: () => void;
 } {
   const regions = Object.keys(urls) as Region[];
-  const system = { name: systemName };
+  const deployment = { name: deploymentName };
   const connect = (addresses: typeof urls): readonly RegionClient[] =>
     regions.map((region) =>
-      createRegionClient({ region, system, url: addresses[region], ...(token !== undefined && { token }) }),
+      createRegionClient({
+        region,
+        deployment,
+        url: addresses[region],
+        ...(token !== undefined && { token }),
+      }),
     );
   const [regionClients, servingClients] = [connect(adminRegions), connect(urls)];
-  const clients = servingClients.map((client) => combineRegions<D>([client], { nearest: client.region }));
+  const clients = servingClients.map((client) => combineRegions<S>([client], { nearest: client.region }));
   const sessions = Object.fromEntries(
     regions.map((region, index) => [region, clients[index]?.session()]),
-  ) as Record<Region, Session<D>>;
+  ) as Record<Region, Session<S>>;
   const clientOf = (name: Region, among = regionClients): RegionClient => {
     const found = among.find(({ region }) => region === name);
     if (found === undefined)
@@ -105,7 +110,7 @@ export function connectRegions<D, Region extends string>(
             return (await removeRegion(other, { region, dryRun: false })).state === 'removed';
           } catch (error) {
             // It has just sent heartbeats, or a process has just started.
-            if (error instanceof RequestRefused && (error.code === 'precondition_failed' || error.retryable))
+            if (error instanceof RequestRejected && (error.code === 'precondition_failed' || error.retryable))
               return false;
             throw error;
           }

@@ -10,74 +10,87 @@ import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
 import { stackFaults } from '@atoll/devstack/stack-faults.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
 import { attachRegions } from '@atoll/devstack/regions/region-controls.js';
-import { atollProgram } from './atoll-program.js';
+import { atollCli } from './atoll-cli.js';
 import { RecentLines, StartFailed, type StartedRegions } from './regions.js';
 
 export interface LocalSettings {
-  /** Absolute path of the declaration. */
+  /** Absolute path of the schema. */
   readonly config: string;
   readonly regions: readonly string[];
   readonly latency: string;
   readonly standbys: Standbys;
   readonly processes: number;
-  readonly balancer: boolean;
-  /** Called with each line that `atoll dev` prints for people. */
+  readonly loadBalancer: boolean;
+  /** Called with each line of text that `atoll dev` prints. */
   readonly onProgress: (line: string) => void;
 }
 
 /**
  * Starts regions as processes on this machine, with `atoll dev`.
  *
- * That program runs in a process of its own. It stops everything when this process ends, even by SIGKILL.
+ * The CLI runs in a process of its own. It stops everything when this process ends, even by SIGKILL.
  *
  * @throws StartFailed
  */
 export async function startLocalRegions(settings: LocalSettings): Promise<StartedRegions> {
-  const program = startProgram(settings);
-  const exited = once(program, 'exit');
-  const stack = findStack(await readPortBase(program, settings.onProgress));
-  // Until `stop`, the program does not keep this process running.
-  program.unref();
-  for (const stream of [program.stdin, program.stderr] as unknown as Socket[]) stream.unref();
+  const cli = startCli(settings);
+  const exited = once(cli, 'exit');
+  const stack = findStack(await readPortBase(cli, settings.onProgress));
+  // Until `stop`, the CLI does not keep this process running.
+  cli.unref();
+  for (const stream of [cli.stdin, cli.stderr] as unknown as Socket[]) stream.unref();
   const delays = loadDelayMatrix(settings.latency);
   const urlsAt = (port: 'http' | 'readyHttp' | 'clients'): Readonly<Record<string, string>> =>
     Object.fromEntries(stack.regions.map(({ region, ports }) => [region, `http://127.0.0.1:${ports[port]}`]));
   return {
-    urls: urlsAt(settings.balancer ? 'readyHttp' : 'http'),
+    urls: urlsAt(settings.loadBalancer ? 'readyHttp' : 'http'),
     adminUrls: urlsAt('http'),
     clientUrls: urlsAt('clients'),
     controls: {
       ...stackFaults(stack, attachRegions(stack), () => delays),
       ...databaseFaultsBy((fault, region) => stack[fault](region)),
       async stop() {
-        program.ref();
-        program.stdin.end();
+        cli.ref();
+        cli.stdin.end();
         await exited;
       },
     },
   };
 }
 
-type Program = ChildProcessByStdio<Writable, Readable, Readable>;
+type CliProcess = ChildProcessByStdio<Writable, Readable, Readable>;
 
-function startProgram({ config, regions, latency, standbys, processes, balancer }: LocalSettings): Program {
-  const { file, args, env } = atollProgram([
+function startCli({
+  config,
+  regions,
+  latency,
+  standbys,
+  processes,
+  loadBalancer,
+}: LocalSettings): CliProcess {
+  const { file, args, env } = atollCli([
     ...['--output', 'json', 'dev', '--until-stdin-ends', '--no-watch'],
     ...['--config', config, '--regions', regions.join(), '--latency', latency, '--port-base', '0'],
-    ...['--standbys', standbys, '--processes', String(processes), ...(balancer ? ['--balancer'] : [])],
+    ...[
+      '--standbys',
+      standbys,
+      '--processes',
+      String(processes),
+      ...(loadBalancer ? ['--load-balancer'] : []),
+    ],
   ]);
   return spawn(file, args, { env, stdio: ['pipe', 'pipe', 'pipe'] });
 }
 
-/** The program prints one document: the addresses when all regions are ready, or the error before it exits. */
-async function readPortBase(program: Program, onProgress: (line: string) => void): Promise<number> {
+/** The CLI prints one document: the addresses when all regions are ready, or the error before it exits. */
+async function readPortBase(cli: CliProcess, onProgress: (line: string) => void): Promise<number> {
   const lines = new RecentLines();
-  createInterface({ input: program.stderr }).on('line', (line) => {
+  createInterface({ input: cli.stderr }).on('line', (line) => {
     onProgress(line);
     lines.add(line);
   });
   let text = '';
-  for await (const chunk of program.stdout.setEncoding('utf8')) {
+  for await (const chunk of cli.stdout.setEncoding('utf8')) {
     text += chunk as string;
     if (text.endsWith('\n}\n')) break;
   }

@@ -12,7 +12,7 @@ import type * as Docker from 'testcontainers';
 import type { GenericContainer, StartedTestContainer } from 'testcontainers';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
 import { createRegionKeys, keyEnvironment, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
-import { atollProgram } from './atoll-program.js';
+import { atollCli } from './atoll-cli.js';
 import { RecentLines, StartFailed, type Regions, type Server, type StartedRegions } from './regions.js';
 
 /** The images of a region's containers. */
@@ -24,7 +24,7 @@ interface Images {
 
 export interface ContainerSettings {
   readonly images: Images;
-  /** Absolute path of the declaration. */
+  /** Absolute path of the schema. */
   readonly config: string;
   readonly regions: readonly string[];
   /** Called with each line that a region logs. */
@@ -50,11 +50,11 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
   };
   const containers = new Containers(await loadDocker());
   try {
-    const declaration = await buildDeclaration(settings.config);
+    const schema = await buildSchema(settings.config);
     const links = await RegionLinks.create(containers, regions);
     const token = randomBytes(24).toString('base64url');
     const keys = createRegionKeys(regions);
-    const shared = { ...settings, onProgress, declaration, containers, links, token, keys };
+    const shared = { ...settings, onProgress, schema, containers, links, token, keys };
     const results = await Promise.allSettled(regions.map((region) => startRegion(region, shared)));
     const started = results.map((result) => {
       if (result.status === 'rejected') throw result.reason;
@@ -76,12 +76,12 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
   }
 }
 
-/** The text of one module, with everything that the declaration imports. */
-async function buildDeclaration(config: string): Promise<string> {
+/** The text of one module, with everything that the schema imports. */
+async function buildSchema(config: string): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'atoll-testing-'));
   try {
     const built = join(directory, 'atoll.config.js');
-    const { file, args, env } = atollProgram(['build', config, '--out', built]);
+    const { file, args, env } = atollCli(['build', config, '--out', built]);
     await promisify(execFile)(file, args, { env });
     return await readFile(built, 'utf8');
   } finally {
@@ -149,7 +149,7 @@ interface Pair {
 /** The networks between regions. */
 class RegionLinks {
   /** By region: the containers that others reach, with their names. */
-  readonly #members = new Map<string, readonly (readonly [string, StartedTestContainer])[]>();
+  readonly #byRegion = new Map<string, readonly (readonly [string, StartedTestContainer])[]>();
   readonly #cut = new Set<Pair>();
 
   private constructor(private readonly pairs: readonly Pair[]) {}
@@ -166,7 +166,7 @@ class RegionLinks {
 
   /** Makes a container reachable for the other regions, under this name. */
   async join(region: string, name: string, container: StartedTestContainer): Promise<void> {
-    this.#members.set(region, [...(this.#members.get(region) ?? []), [name, container]]);
+    this.#byRegion.set(region, [...(this.#byRegion.get(region) ?? []), [name, container]]);
     for (const { link } of this.#of(region)) await connect(link, name, container);
   }
 
@@ -174,7 +174,7 @@ class RegionLinks {
     for (const pair of this.#of(region, from)) {
       if (this.#cut.has(pair)) continue;
       this.#cut.add(pair);
-      for (const [, container] of this.#members.get(pair.regions[0]) ?? [])
+      for (const [, container] of this.#byRegion.get(pair.regions[0]) ?? [])
         await pair.link.disconnect({ Container: container.getId(), Force: true });
     }
   }
@@ -182,7 +182,7 @@ class RegionLinks {
   async heal(region?: string): Promise<void> {
     for (const pair of this.#of(region)) {
       if (!this.#cut.delete(pair)) continue;
-      for (const member of this.#members.get(pair.regions[0]) ?? []) await connect(pair.link, ...member);
+      for (const entry of this.#byRegion.get(pair.regions[0]) ?? []) await connect(pair.link, ...entry);
     }
   }
 
@@ -197,8 +197,8 @@ async function connect(link: Link, name: string, container: StartedTestContainer
 }
 
 interface Shared extends ContainerSettings {
-  /** The text of the built declaration. */
-  readonly declaration: string;
+  /** The text of the built schema. */
+  readonly schema: string;
   readonly containers: Containers;
   readonly links: RegionLinks;
   readonly keys: RegionKeys;
@@ -263,7 +263,7 @@ async function startRegion(region: string, shared: Shared): Promise<StartedRegio
   const port = await freePort();
   const service = await start(images.region, 'region.local', (container) =>
     container
-      .withCopyContentToContainer([{ content: shared.declaration, target: configPath, mode: 0o444 }])
+      .withCopyContentToContainer([{ content: shared.schema, target: configPath, mode: 0o444 }])
       .withEnvironment(regionEnvironment(region, { ...shared, password }))
       .withExposedPorts({ container: httpPort, host: port })
       .withLogConsumer((log) =>
@@ -338,15 +338,15 @@ async function controlsOf(
     const target = server === undefined ? found.service : found.servers[server];
     return { url: found.url, target, control: container.getById(target.getId()) };
   };
-  const refuse = async (): Promise<void> => {
+  const reject = async (): Promise<void> => {
     throw new Error('regions in containers do not have this fault: start them without `image`');
   };
   return {
     cut: (region, from) => links.cut(region, from),
     heal: (region) => links.heal(region),
-    cutClients: refuse,
-    slow: refuse,
-    ...databaseFaultsBy(refuse),
+    cutClients: reject,
+    slow: reject,
+    ...databaseFaultsBy(reject),
     async kill(region, server) {
       await find(region, server).control.kill();
     },

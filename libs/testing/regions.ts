@@ -11,13 +11,13 @@ export interface SlowLink {
 
 /** Operations on running regions, wherever they run. */
 export interface Regions<Region extends string = string> {
-  /** Cuts a region off from another, or from all others. It continues to serve its clients. */
+  /** Causes a network partition between a region and another, or all others. The region continues to serve its clients. */
   cut(region: Region, from?: Region): Promise<void>;
-  /** Cuts a region off from the clients that use `regions`. It stays connected to the other regions. */
+  /** Makes a region unreachable for the clients that use `regions`. It stays connected to the other regions. */
   cutClients(region: Region): Promise<void>;
   /** Makes the links between a region and all others slow. */
   slow(region: Region, link: SlowLink): Promise<void>;
-  /** Ends the cuts and slow links of a region, or all of them. */
+  /** Ends the partitions and slow links of a region, or all of them. */
   heal(region?: Region): Promise<void>;
   /** Kills the service of a region at once, or one of its servers. What it has acknowledged is kept. */
   kill(region: Region, server?: Server): Promise<void>;
@@ -27,7 +27,7 @@ export interface Regions<Region extends string = string> {
   start(region: Region, server?: Server): Promise<void>;
   /** Kills the Postgres of a region, and promotes its standby. Needs the option `standbys`. */
   failOver(region: Region): Promise<void>;
-  /** Kills the asynchronous standby of a region. After `failOver`, the region lacks everything that was written since. */
+  /** Kills the asynchronous standby of a region. After `failOver`, the region is missing everything that was written since. */
   loseStandby(region: Region): Promise<void>;
   /** After `failOver`: kills the promoted Postgres, and starts the earlier server in its place. `failOver` undoes that. */
   returnToOldServer(region: Region): Promise<void>;
@@ -47,7 +47,7 @@ export interface StartedRegions {
   readonly urls: Readonly<Record<string, string>>;
   /** The same, for operators. It also leads to processes that are not ready. */
   readonly adminUrls: Readonly<Record<string, string>>;
-  /** The same as `urls`, for clients that `cutClients` cuts off. */
+  /** The same as `urls`, for clients that `cutClients` disconnects. */
   readonly clientUrls: Readonly<Record<string, string>>;
   /** Access token, if the regions require one. */
   readonly token?: string;

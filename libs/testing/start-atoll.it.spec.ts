@@ -5,12 +5,12 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest
 import { findStack } from '@atoll/devstack/control.js';
 import type { DevStack } from '@atoll/devstack/dev-stack.js';
 import { findLeftovers, processesOf } from '@atoll/devstack/processes/leftovers.js';
-import type declaration from '@atoll/test/api/declaration.js';
+import type schema from '@atoll/test/api/schema.js';
 import { build } from '@atoll/test/build.js';
 import { compiledModule, repositoryRoot } from '@atoll/test/paths.js';
 import { startAtoll, type TestAtoll } from './start-atoll.js';
 
-const config = compiledModule('api/declaration.js');
+const config = compiledModule('api/schema.js');
 const startMillisMax = 300_000;
 
 beforeAll(build, startMillisMax);
@@ -19,7 +19,7 @@ beforeAll(build, startMillisMax);
 const stackOf = (url: string): DevStack => findStack(Number(new URL(url).port) - 30);
 
 describe('regions of a test', () => {
-  let atoll: TestAtoll<typeof declaration, 'us' | 'eu'>;
+  let atoll: TestAtoll<typeof schema, 'us' | 'eu'>;
   const progress: string[] = [];
   beforeAll(async () => {
     const onProgress = (line: string) => void progress.push(line);
@@ -32,7 +32,7 @@ describe('regions of a test', () => {
   const views = (): Promise<unknown[]> =>
     atoll.everywhere(async (region) => (await region.cart.read('42')).value?.views);
 
-  it('accept writes on both sides of a cut, and have all of them once they have converged', async () => {
+  it('accept writes on both sides of a partition, and have all of them once they have converged', async () => {
     await atoll.cut('eu');
     await view('us', 1);
     await view('eu', 2);
@@ -61,7 +61,7 @@ describe('regions of a test', () => {
     expect((await views())[0]).toBe(Number(before) + 10);
   });
 
-  it('stay connected to each other when one is cut off from its clients', async () => {
+  it('stay connected to each other when one is unreachable for its clients', async () => {
     await atoll.cutClients('eu');
     const signal = AbortSignal.timeout(500);
     await expect(fetch(`${atoll.regions.eu}/readyz`, { signal })).rejects.toThrow(/timeout/);
@@ -95,12 +95,12 @@ describe('regions of a test', () => {
     await expect(atoll.failOver('us')).rejects.toThrow('Postgres of us has no standby any more');
   });
 
-  it('do not watch the declaration', async () => {
+  it('do not watch the schema', async () => {
     await expect.poll(() => progress.join('\n')).toContain('Everything runs until');
     expect(progress.join('\n')).not.toContain('Watching');
   });
 
-  it('refuse a region that does not exist', async () => {
+  it('reject a region that does not exist', async () => {
     await expect(atoll.kill('mars' as 'us')).rejects.toThrow(
       'there is no region mars; the regions are us, eu',
     );
@@ -142,8 +142,8 @@ describe('a start that fails', () => {
     );
   });
 
-  it('says what is wrong with the declaration', async () => {
+  it('says what is wrong with the schema', async () => {
     const start = startAtoll({ config: compiledModule('histories/seeded.js') });
-    await expect(start).rejects.toThrow(/seeded\.js does not load: its default export is not a declaration/);
+    await expect(start).rejects.toThrow(/seeded\.js does not load: its default export is not a schema/);
   });
 });

@@ -19,17 +19,17 @@ export interface StartOptions<Region extends string = DefaultRegion> {
   /** Delay between regions that run as processes: `none` (the default), `global`, or the path of a JSON file. */
   readonly latency?: string;
   /**
-   * Gives the Postgres of each region a standby, for `failOver`. An asynchronous one can lack the last writes. Only for regions
+   * Gives the Postgres of each region a standby, for `failOver`. An asynchronous one can be missing the last writes. Only for regions
    * that run as processes.
    */
   readonly standbys?: Standbys;
   /** Service processes per region. Default 1. Only for regions that run as processes. */
   readonly processes?: number;
   /**
-   * Puts a balancer before the processes of each region, with the two addresses of the Helm chart. Without it, all requests go to
+   * Puts a load balancer before the processes of each region, with the two addresses of the Helm chart. Without it, all requests go to
    * the first process. Only for regions that run as processes.
    */
-  readonly balancer?: boolean;
+  readonly loadBalancer?: boolean;
   /**
    * Runs the regions in containers of this image, not as processes. Needs Docker and the package `testcontainers`. Default:
    * `ATOLL_REGION_IMAGE` of the environment.
@@ -44,9 +44,9 @@ export interface StartOptions<Region extends string = DefaultRegion> {
   readonly onProgress?: (line: string) => void;
 }
 
-/** Running regions, for a test. `D` is the type of the declaration. */
-export interface TestAtoll<D = unknown, Region extends string = DefaultRegion>
-  extends Regions<Region>, ConnectedAtoll<D, Region>, AsyncDisposable {}
+/** Running regions, for a test. `S` is the type of the schema. */
+export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
+  extends Regions<Region>, ConnectedAtoll<S, Region>, AsyncDisposable {}
 
 /**
  * Starts regions, each with its own Postgres and Kafka, on free ports. Resolves when they are in contact with each other.
@@ -54,17 +54,17 @@ export interface TestAtoll<D = unknown, Region extends string = DefaultRegion>
  *
  * @throws StartFailed with what to install or to change
  */
-export async function startAtoll<D = unknown, Region extends string = DefaultRegion>({
+export async function startAtoll<S = unknown, Region extends string = DefaultRegion>({
   config,
   regions = ['us', 'eu', 'ap'] as string[] as Region[],
   latency = 'none',
   standbys = 'none',
   processes = 1,
-  balancer = false,
+  loadBalancer = false,
   image = process.env['ATOLL_REGION_IMAGE'],
   serverImages,
   onProgress = () => undefined,
-}: StartOptions<Region>): Promise<TestAtoll<D, Region>> {
+}: StartOptions<Region>): Promise<TestAtoll<S, Region>> {
   const settings = {
     config: config instanceof URL ? fileURLToPath(config) : resolve(config),
     regions,
@@ -72,7 +72,7 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
   };
   const { urls, adminUrls, clientUrls, token, controls } =
     image === undefined
-      ? await startLocalRegions({ ...settings, latency, standbys, processes, balancer })
+      ? await startLocalRegions({ ...settings, latency, standbys, processes, loadBalancer })
       : await startRegionContainers({
           ...settings,
           images: {
@@ -82,7 +82,7 @@ export async function startAtoll<D = unknown, Region extends string = DefaultReg
             ...serverImages,
           },
         });
-  const { atoll, regionClients, close } = connectRegions<D, Region>({
+  const { atoll, regionClients, close } = connectRegions<S, Region>({
     regions: urls as Readonly<Record<Region, string>>,
     adminRegions: adminUrls as Readonly<Record<Region, string>>,
     token,

@@ -4,15 +4,15 @@ import { NestFactory } from '@nestjs/core';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Changed } from '@atoll/client';
 import { AtollModule, OnChange, type OnChangeOptions, type PositionStore } from '@atoll/nestjs';
-import { apiDeclaration } from './declaration.js';
+import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
 
-type Change = Changed<(typeof apiDeclaration)['entities']['cart']>;
+type Change = Changed<(typeof apiSchema)['entities']['cart']>;
 type Handler = OnChangeOptions & { readonly call: (change: Change) => unknown };
 
-const { servers, doors, client, everywhere } = useTwoRegions(apiDeclaration);
+const { servers, doors, client, everywhere } = useTwoRegions(apiSchema);
 const patience = { timeout: 20_000 };
-/** A slow response on a busy machine must not cause a failover, which repeats changes. */
+/** A slow response on a busy machine must not cause a failover, which redelivers changes. */
 const connectMillis = 30_000;
 const near = (region: 'us' | 'eu' = 'us') => client(region, { connectMillis });
 
@@ -41,7 +41,7 @@ async function start(handlers: readonly Handler[], options: object = { positions
   class SearchModule {}
   Module({
     imports: [
-      AtollModule.forRoot({ nearest: 'us', regions, connectMillis, person: () => 'anybody', ...options }),
+      AtollModule.forRoot({ nearest: 'us', regions, connectMillis, user: () => 'anybody', ...options }),
     ],
     providers: [Search, { provide: 'alias', useExisting: Search }],
   })(SearchModule);
@@ -105,7 +105,7 @@ describe('@OnChange', { timeout: 60_000 }, () => {
     expect(index.calls.filter((id) => id === 'gone')).toHaveLength(3);
   });
 
-  it('repeats a failed call before later changes, while other handlers continue', async () => {
+  it('retries a failed call before later changes, while other handlers continue', async () => {
     const [index, other] = [searchIndex({ name: 'search' }), searchIndex({ name: 'other' })];
     let isDown = true;
     const attempts = new Set<string>();
@@ -127,7 +127,7 @@ describe('@OnChange', { timeout: 60_000 }, () => {
     );
   });
 
-  it('stops to repeat at shutdown, and gets the change after the next start', async () => {
+  it('stops retrying at shutdown, and gets the change after the next start', async () => {
     const failing = await start([{ name: 'search', call: () => Promise.reject(new Error('down')) }]);
     await view('unhandled');
     await expect.poll(() => logged, patience).not.toEqual([]);
@@ -137,7 +137,7 @@ describe('@OnChange', { timeout: 60_000 }, () => {
     await expect.poll(() => index.calls, patience).toEqual(['unhandled']);
   });
 
-  it('repeats calls of a store that fails, without calling the handler again', async () => {
+  it('retries calls of a store that fails, without calling the handler again', async () => {
     let calls = 0;
     const twoOfThreeFail = <T>(work: () => T): T => {
       calls += 1;
@@ -177,7 +177,7 @@ describe('@OnChange', { timeout: 60_000 }, () => {
     await expect.poll(() => [one.calls, two.calls], patience).toEqual([['at-once'], ['at-once']]);
   });
 
-  it('refuses a name without a store, and a name that is used twice', async () => {
+  it('rejects a name without a store, and a name that is used twice', async () => {
     const index = searchIndex({ name: 'search' });
     await expect(start([index], {})).rejects.toThrow(
       'Search.update0 has the name "search", so AtollModule needs the option "positions"',

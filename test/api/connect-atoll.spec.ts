@@ -4,21 +4,21 @@ import {
   connectAtoll,
   newMutationId,
   NoResponse,
-  RequestRefused,
+  RequestRejected,
   type AtollClient,
-  type RepeatableRequest,
+  type RetryableRequest,
 } from '@atoll/client';
 import { createRegionClient, eraseEntity } from '@atoll/client/admin';
 import { parseDot } from '@atoll/core/clocks/dot.js';
-import { apiDeclaration } from './declaration.js';
+import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
 
-type Shop = typeof apiDeclaration;
+type Shop = typeof apiSchema;
 
-const { servers, doors, client, regionOf, everywhere } = useTwoRegions(apiDeclaration);
+const { servers, doors, client, regionOf, everywhere } = useTwoRegions(apiSchema);
 
-/** A request of one person, whose repetitions all have the same content. */
-const request = (key: string): RepeatableRequest => ({ key, person: 'ann', content: ['POST', '/checkout'] });
+/** A request of one user, whose retries all have the same content. */
+const request = (key: string): RetryableRequest => ({ key, user: 'ann', content: ['POST', '/checkout'] });
 
 /** A method that also calls `note`. */
 const before =
@@ -54,13 +54,13 @@ describe('a session', () => {
     expect(session.token?.split(',')).toHaveLength(1);
   });
 
-  it('reaches types whose names are members of a session', () => {
+  it('reaches types whose names are methods of a session', () => {
     const session = client('eu').session();
     expect(session.entities('cart')).toBeDefined();
     expect((session as { readonly then?: unknown }).then).toBeUndefined();
   });
 
-  it('refuses an idempotency key that no header can carry', () => {
+  it('rejects an idempotency key that no header can carry', () => {
     const start = () => client('eu').session({ request: request('a b') });
     expect(start).toThrow(expect.objectContaining({ code: 'invalid_mutation_id', retryable: false }));
   });
@@ -68,7 +68,7 @@ describe('a session', () => {
   it.each([
     ['with a region and a time', () => newMutationId('eu')],
     ['without them', () => `order-${newId()}`],
-  ])('counts a request once that is repeated in another region, with a key %s', async (_name, newKey) => {
+  ])('counts a request once that is retried in another region, with a key %s', async (_name, newKey) => {
     const id = newId();
     const idempotencyKey = newKey();
     const handle = async (region: 'us' | 'eu') => {
@@ -86,7 +86,7 @@ describe('a session', () => {
   });
 
   it.each([
-    ['another person', { person: 'bob' }],
+    ['another user', { user: 'bob' }],
     ['another path', { content: ['POST', '/pay'] }],
     ['another body', { content: ['POST', '/checkout', { by: 2 }] }],
   ])('executes a request with the same key of %s', async (_name, other) => {
@@ -98,13 +98,12 @@ describe('a session', () => {
     expect((await client('eu').session().cart.read(id)).value?.lines).toEqual({ tea: 2 });
   });
 
-  it('refuses a key without a person', () => {
-    const start = () =>
-      client('eu').session({ request: { ...request(newId()), person: undefined as never } });
-    expect(start).toThrow('expected the id of the person who sent the request, got undefined');
+  it('rejects a key without a user', () => {
+    const start = () => client('eu').session({ request: { ...request(newId()), user: undefined as never } });
+    expect(start).toThrow('expected the id of the user who sent the request, got undefined');
   });
 
-  it('counts a request once whose changes run in another order when it is repeated', async () => {
+  it('counts a request once whose changes run in another order when it is retried', async () => {
     const id = newId();
     const idempotencyKey = `order-${newId()}`;
     servers.cut();
@@ -119,7 +118,7 @@ describe('a session', () => {
     expect(lines).toEqual(Array(2).fill({ tea: 1, cup: 2 }));
   });
 
-  it('says that a change can be repeated if another region may have stored it', async () => {
+  it('says that a change can be retried if another region may have stored it', async () => {
     const id = newId();
     const atoll = client('us');
     const session = atoll.session({ request: request(newId()) });
@@ -138,13 +137,13 @@ describe('a session', () => {
       retryable: true,
       region: 'eu',
       message:
-        'it is unknown whether us executed the request. Repeat it with the same idempotency key to find out. The last error came from eu: precondition_failed: the entity has another version in this region than If-Match names',
+        'it is unknown whether us executed the request. Retry it with the same idempotency key to find out. The last error came from eu: precondition_failed: the entity has another version in this region than If-Match names',
     });
   });
 });
 
 describe('a change', () => {
-  it('says whether it changed anything, and says the same when its request is repeated', async () => {
+  it('says whether it changed anything, and says the same when its request is retried', async () => {
     const id = newId();
     const pay = async (idempotencyKey: string, region: 'us' | 'eu' = 'eu') => {
       const session = client(region).session({ request: request(idempotencyKey) });
@@ -159,27 +158,27 @@ describe('a change', () => {
   it('creates an entity once, and changes it only if it exists', async () => {
     const id = newId();
     const { cart } = client('eu').session();
-    const refused = { code: 'precondition_failed', retryable: false };
-    await expect(cart.change(id, add('tea', 1), { ifExists: true })).rejects.toMatchObject(refused);
-    await expect(cart.delete(id, { ifExists: true })).rejects.toMatchObject(refused);
+    const rejected = { code: 'precondition_failed', retryable: false };
+    await expect(cart.change(id, add('tea', 1), { ifExists: true })).rejects.toMatchObject(rejected);
+    await expect(cart.delete(id, { ifExists: true })).rejects.toMatchObject(rejected);
     expect(await cart.create(id, add('tea', 1))).toMatchObject({ changed: true });
-    await expect(cart.create(id, add('tea', 1))).rejects.toMatchObject(refused);
+    await expect(cart.create(id, add('tea', 1))).rejects.toMatchObject(rejected);
     await cart.change(id, add('tea', 1), { ifExists: true });
     expect((await cart.read(id)).value?.lines).toEqual({ tea: 2 });
   });
 });
 
 describe('a client of several regions', () => {
-  it('says that a change can be repeated after an internal error, which may have stored it', async () => {
+  it('says that a change can be retried after an internal error, which may have stored it', async () => {
     const atoll = client('us');
     const region = regionOf(atoll, 'us');
     const problem = { status: 500, code: 'internal', title: '', detail: '', retryable: false, errors: [] };
-    region.change = () => Promise.reject(new RequestRefused({ ...problem, requestId: '1', region: 'us' }));
+    region.change = () => Promise.reject(new RequestRejected({ ...problem, requestId: '1', region: 'us' }));
     const written = atoll.session().cart.change(newId(), add('tea', 1));
     await expect(written).rejects.toMatchObject({ code: 'unavailable', retryable: true, requestId: '1' });
   });
 
-  it('does not repeat a call while no region responds', async () => {
+  it('does not retry a call while no region responds', async () => {
     const atoll = client('eu');
     let [sent, checks] = [0, 0];
     for (const name of ['us', 'eu'] as const) {
@@ -231,7 +230,7 @@ describe('a client of several regions', () => {
     await Promise.all(reads);
   });
 
-  it('repeats a call of a session that has seen nothing until the region has caught up', async () => {
+  it('retries a call of a session that has seen nothing until the region has caught up', async () => {
     const atoll = client('eu');
     const region = regionOf(atoll, 'eu');
     const { change } = region;
@@ -243,18 +242,18 @@ describe('a client of several regions', () => {
       retryable: true,
       errors: [],
     };
-    let refused = 0;
+    let rejected = 0;
     for (const name of ['us', 'eu'] as const)
       regionOf(atoll, name).change = (...call) => {
-        if (refused === 4) return change(...call);
-        refused += 1;
-        return Promise.reject(new RequestRefused({ ...problem, requestId: '1', region: name }));
+        if (rejected === 4) return change(...call);
+        rejected += 1;
+        return Promise.reject(new RequestRejected({ ...problem, requestId: '1', region: name }));
       };
     expect(await atoll.session().cart.change(newId(), add('tea', 1))).toMatchObject({ region: 'eu' });
-    expect(refused).toBe(4);
+    expect(rejected).toBe(4);
   });
 
-  it('repeats only a tenth of the calls while slow regions respond to health requests now and then', async () => {
+  it('retries only a tenth of the calls while slow regions respond to health requests now and then', async () => {
     const atoll = client('eu', { connectMillis: 5 });
     let [sent, checks, isSlow] = [0, 0, true];
     for (const name of ['us', 'eu'] as const) {
@@ -338,7 +337,7 @@ describe('a client of several regions', () => {
     await expect(read).rejects.toMatchObject({ name: 'AtollError', code: 'unavailable', retryable: true });
   });
 
-  it('refuses a nearest region without an address', () => {
+  it('rejects a nearest region without an address', () => {
     const start = () => connectAtoll({ regions: { us: 'http://127.0.0.1:1' }, nearest: 'eu' });
     expect(start).toThrow('nearest is "eu", which is not one of the regions: us');
   });
@@ -362,13 +361,13 @@ describe('a client of several regions', () => {
     await reading;
   });
 
-  it('continues with a list when the changes after its position were deleted, and loses no delete', async () => {
+  it('continues with a list when the changes after its position were compacted, and loses no delete', async () => {
     const session = client('eu').session();
     const [kept, removed, later] = [newId(), newId(), newId()];
     for (const id of [kept, removed]) await session.cart.change(id, add('tea', 1));
     const { shard, dot } = parseDot((await session.cart.delete(removed)).dot)!;
-    const { lastDeleted } = servers.databaseOf('eu').shard(shard);
-    lastDeleted.set('', { shard, type: 'cart', dot, untilMillis: 1 });
+    const { lastCompacted } = servers.databaseOf('eu').shard(shard);
+    lastCompacted.set('', { shard, type: 'cart', dot, untilMillis: 1 });
     const exists = new Map<string, boolean[]>();
     for await (const { id, value, position } of session.cart.follow(undefined, { after: 'beginning' })) {
       // During the list.
@@ -376,12 +375,12 @@ describe('a client of several regions', () => {
       exists.set(id, [...(exists.get(id) ?? []), value !== null]);
       if (id === later && position !== 'beginning' && exists.has(kept) && exists.has(removed)) break;
     }
-    lastDeleted.clear();
-    // A feed has two notices for the removed one.
+    lastCompacted.clear();
+    // A feed has two notifications for the removed one.
     expect([exists.get(kept), exists.get(removed)]).toEqual([[true], [false]]);
   });
 
-  it('delivers an erasure whose notice was deleted', async () => {
+  it('delivers an erasure whose notification was deleted', async () => {
     const session = client('eu').session();
     const id = newId();
     await session.cart.change(id, add('tea', 1));
@@ -389,12 +388,12 @@ describe('a client of several regions', () => {
     const erasure = await eraseEntity(admin, { type: 'cart', id, reason: 'ticket 17', dryRun: false });
     admin.close();
     const { shard, dot } = parseDot(erasure.dot!)!;
-    const { lastDeleted } = servers.databaseOf('eu').shard(shard);
-    lastDeleted.set('', { shard, type: 'cart', dot, untilMillis: 1 });
+    const { lastCompacted } = servers.databaseOf('eu').shard(shard);
+    lastCompacted.set('', { shard, type: 'cart', dot, untilMillis: 1 });
     const feed = session.cart.follow(id, { after: 'beginning' });
     const { value: first } = await feed.next();
     await feed.return?.();
-    lastDeleted.clear();
+    lastCompacted.clear();
     expect(first).toMatchObject({ id, value: null, erased: true });
   });
 
@@ -427,8 +426,8 @@ describe('taking units', () => {
   it('takes all or none', async () => {
     const [tea, cup] = [await stocked(10), newId()];
     const session = client('us').session();
-    const refused = session.take('an order', units(tea, cup), () => Promise.resolve('done'));
-    await expect(refused).rejects.toMatchObject({ code: 'insufficient_rights' });
+    const rejected = session.take('an order', units(tea, cup), () => Promise.resolve('done'));
+    await expect(rejected).rejects.toMatchObject({ code: 'insufficient_escrow' });
     expect(await left(tea)).toEqual([10, 10]);
     expect(await session.take('an order', units(tea), () => Promise.resolve('done'))).toBe('done');
     expect(await left(tea)).toEqual([9, 9]);
@@ -453,7 +452,7 @@ describe('taking units', () => {
     expect(failure).toMatchObject({ code: 'mutation_expired' });
   });
 
-  it('completes a repeated request whose key has become too old for a first attempt', async () => {
+  it('completes a retried request whose key has become too old for a first attempt', async () => {
     const tea = await stocked(10);
     const key = keyOfAge(23 * hourMillis - 500);
     const tooOldAtMillis = Date.now() + 500;
@@ -467,7 +466,7 @@ describe('taking units', () => {
     expect(await left(tea)).toEqual([9, 9]);
   });
 
-  it('takes units from another region when its own is cut off from those that have some', async () => {
+  it('takes units from another region when its own is partitioned from those that have some', async () => {
     const tea = await stocked(10);
     const take = (by: number) =>
       client('eu')
@@ -475,29 +474,29 @@ describe('taking units', () => {
         .take('an order', [{ type: 'stock', id: tea, field: 'units', by }], () => Promise.resolve('done'));
     servers.cut();
     expect([await take(5), await take(5)]).toEqual(['done', 'done']);
-    await expect(take(1)).rejects.toMatchObject({ code: 'insufficient_rights', retryable: false });
+    await expect(take(1)).rejects.toMatchObject({ code: 'insufficient_escrow', retryable: false });
     servers.heal();
     expect(await left(tea)).toEqual([0, 0]);
   });
 
-  it('asks a region with units again that was busy, when all others have refused', async () => {
+  it('asks a region with units again that was busy, when all others have rejected', async () => {
     const tea = await stocked(10);
     const atoll = client('eu');
     const [eu, us] = [regionOf(atoll, 'eu'), regionOf(atoll, 'us')];
     const problem = { title: '', detail: '', errors: [], requestId: '1' };
-    const busy = new RequestRefused({
+    const busy = new RequestRejected({
       ...problem,
       status: 429,
       code: 'overloaded',
       retryable: true,
       region: 'eu',
     });
-    const members = { regions: ['eu'] };
-    const soldOut = new RequestRefused({
+    const properties = { regions: ['eu'] };
+    const soldOut = new RequestRejected({
       ...problem,
-      ...members,
+      ...properties,
       status: 409,
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
       retryable: false,
       region: 'us',
     });
@@ -509,7 +508,7 @@ describe('taking units', () => {
     expect(asked).toBe(2);
   });
 
-  it('gives the units back when the work fails, and a repeated request fails in the same way', async () => {
+  it('gives the units back when the work fails, and a retried request fails in the same way', async () => {
     const tea = await stocked(10);
     const idempotencyKey = newMutationId('us');
     const first = client('us').session({ request: request(idempotencyKey) });
@@ -542,7 +541,7 @@ describe('taking units', () => {
     expect(orders).toEqual(Array(2).fill({ paid: 1 }));
   });
 
-  it('counts units once that a repeated request lists in another order', async () => {
+  it('counts units once that a retried request lists in another order', async () => {
     const [tea, cup] = [await stocked(10), await stocked(10)];
     const idempotencyKey = `order-${newId()}`;
     servers.cut();
@@ -566,13 +565,13 @@ describe('taking units', () => {
     { change: 'another item', first: ['b'], second: ['a'] },
     { change: 'an item less', first: ['a', 'b'], second: ['b'] },
     { change: 'more of an item', first: ['a'], second: ['a', 'a'] },
-  ])('refuses a repeated request that takes $change', async ({ first, second }) => {
+  ])('rejects a retried request that takes $change', async ({ first, second }) => {
     const items = { a: await stocked(10), b: await stocked(10) };
-    const repeated = request(newId());
+    const retried = request(newId());
     const take = (names: readonly string[]) => {
       const listed = units(...names.map((name) => items[name as 'a' | 'b']));
       return client('us')
-        .session({ request: repeated })
+        .session({ request: retried })
         .take('an order', listed, () => Promise.resolve('done'));
     };
     await take(first);
@@ -587,13 +586,13 @@ describe('taking units', () => {
 
   it('tells the orders of one request apart, in whatever order they are paid', async () => {
     const tea = await stocked(10);
-    const repeated = request(newId());
+    const retried = request(newId());
     const isDeclined = (order: string) => order === 'order 1';
     for (const orders of [
       ['order 1', 'order 2'],
       ['order 2', 'order 1'],
     ]) {
-      const session = client('us').session({ request: repeated });
+      const session = client('us').session({ request: retried });
       for (const order of orders) {
         const paid = session.take(order, units(tea), () =>
           isDeclined(order) ? Promise.reject(new Error('declined')) : Promise.resolve('paid'),
@@ -623,7 +622,7 @@ describe('taking units', () => {
     expect(await left(tea)).toEqual([9, 9]);
   });
 
-  it('gives the units back when others cannot be taken, and the request cannot be repeated', async () => {
+  it('gives the units back when others cannot be taken, and the request cannot be retried', async () => {
     const [tea, cup] = [await stocked(10), await stocked(10)];
     const atoll = client('us', { timeoutMillis: 100 });
     for (const name of ['us', 'eu'] as const) {
@@ -709,11 +708,11 @@ describe('taking units', () => {
   );
 });
 
-describe('an address that leads to another region or system', () => {
+describe('an address that leads to another region or deployment', () => {
   it('fails the call if it is that of the nearest region, also after a health request', async () => {
     const id = newId();
     const urls = { us: doors.us.url, eu: doors.eu.url };
-    for (const options of [{ regions: { ...urls, us: urls.eu } }, { regions: urls, system: 'staging' }]) {
+    for (const options of [{ regions: { ...urls, us: urls.eu } }, { regions: urls, deployment: 'staging' }]) {
       const atoll = connectAtoll<Shop>({ ...options, nearest: 'us' });
       await atoll.isReady();
       const write = atoll.session().cart.change(id, add('tea', 1));

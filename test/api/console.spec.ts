@@ -32,7 +32,7 @@ afterAll(async () => {
   await servers?.stop();
 }, apiServerStartMillisMax);
 
-const observer = 'the-token-of-a-person-on-call';
+const observer = 'the-token-of-an-operator-on-call';
 
 /** `fetch` does not send a chosen `Host`, and changes the path. */
 async function send(
@@ -50,7 +50,7 @@ async function send(
 }
 
 describe('the console', () => {
-  it('forwards requests to the region that the page names, with its token', async () => {
+  it('forwards requests to the region that the browser names, with its token', async () => {
     const body = '{"operations":[{"field":"coupon","op":"set","value":"MAY"}]}';
     const written = await send('/api/regions/us/v1/entities/cart/1/changes', { body });
     expect(written).toMatchObject({ status: 200 });
@@ -94,10 +94,10 @@ describe('the console', () => {
     }
   });
 
-  it('passes on the refusal of a region, and says that another one does not respond', async () => {
-    const refused = await send('/api/regions/us/v1/admin/topology');
-    expect(refused.status).toBe(403);
-    expect(JSON.parse(refused.text)).toMatchObject({ code: 'permission_denied' });
+  it('passes on the rejection of a region, and says that another one does not respond', async () => {
+    const rejected = await send('/api/regions/us/v1/admin/topology');
+    expect(rejected.status).toBe(403);
+    expect(JSON.parse(rejected.text)).toMatchObject({ code: 'permission_denied' });
     const lost = await send('/api/regions/eu/v1/types');
     expect(lost.status).toBe(502);
     expect(JSON.parse(lost.text)).toMatchObject({
@@ -126,19 +126,19 @@ describe('the console', () => {
 
   it.each([
     ['another name that leads here', { host: 'example.org' }, '/'],
-    ['a page of another site', { origin: 'https://example.org' }, '/api/info'],
-    ['a page on another port', { origin: 'http://127.0.0.1:1' }, '/api/info'],
+    ['a web page of another site', { origin: 'https://example.org' }, '/api/info'],
+    ['a web page on another port', { origin: 'http://127.0.0.1:1' }, '/api/info'],
     ['an image of another site', { 'sec-fetch-site': 'cross-site' }, '/api/regions/us/v1/entities/cart'],
     ['an image with a path that only becomes /api', { 'sec-fetch-site': 'cross-site' }, '/x/../api/info'],
     ['an image with a path that begins like a host', { 'sec-fetch-site': 'cross-site' }, '//x/api/info'],
-    ['an image of a page on another port', { 'sec-fetch-site': 'same-site' }, '/api/info'],
-  ])('refuses a request of %s', async (_case, headers, path) => {
+    ['an image of a web page on another port', { 'sec-fetch-site': 'same-site' }, '/api/info'],
+  ])('rejects a request of %s', async (_case, headers, path) => {
     const { status, text: answer } = await send(path, { headers });
     expect(status).toBe(403);
     expect(JSON.parse(answer)).toMatchObject({ code: 'permission_denied' });
   });
 
-  it('answers its own pages, also through a tunnel from another port', async () => {
+  it('answers its own screens, also through a tunnel from another port', async () => {
     const headers = {
       host: 'localhost:9000',
       origin: 'http://localhost:9000',
@@ -164,21 +164,21 @@ describe('the console', () => {
     ['/api/changes?entity=cart', undefined, 400],
     ['/api/links', '{"isCut":true}', 404],
     ['/api/links', '{"isCut":1}', 400],
-  ])('refuses %s %s', async (path, body, status) => {
+  ])('rejects %s %s', async (path, body, status) => {
     expect(await send(path, body === undefined ? {} : { body })).toMatchObject({ status });
   });
 
-  it('ends its feeds in the regions when the page is closed', async () => {
+  it('ends its feeds in the regions when the browser is closed', async () => {
     const follow = vi.spyOn(servers.at('us').api, 'follow');
-    const page = new AbortController();
-    await fetch(`${server.url}/api/changes?entity=cart/1`, { signal: page.signal });
+    const browser = new AbortController();
+    await fetch(`${server.url}/api/changes?entity=cart/1`, { signal: browser.signal });
     const feed = await vi.waitUntil(() => follow.mock.results[0], { timeout: apiServerStartMillisMax });
     follow.mockRestore();
-    page.abort();
+    browser.abort();
     await expect((feed.value as RunningFeed).ended).resolves.toBeUndefined();
   });
 
-  it('disconnects a page that does not read its changes', async () => {
+  it('disconnects a browser that does not read its changes', async () => {
     const state = { links: [], isSlow: false, inUse: 'x'.repeat(100_000) };
     let isWatched = true;
     const watch = (listen: (state: LinksState) => void): (() => void) => {
@@ -194,12 +194,12 @@ describe('the console', () => {
     };
     const links = { watch, change: () => Promise.resolve() };
     const flooding = await serveConsole({ port: 0, regions: [{ region: 'us', url: base, token }], links });
-    const page = connect(Number(new URL(flooding.url).port), '127.0.0.1').on('error', () => undefined);
+    const browser = connect(Number(new URL(flooding.url).port), '127.0.0.1').on('error', () => undefined);
     try {
-      page.write('GET /api/changes?entity=cart/1 HTTP/1.1\r\nHost: localhost\r\n\r\n');
+      browser.write('GET /api/changes?entity=cart/1 HTTP/1.1\r\nHost: localhost\r\n\r\n');
       await vi.waitUntil(() => !isWatched, { timeout: apiServerStartMillisMax });
     } finally {
-      page.destroy();
+      browser.destroy();
       await flooding.close();
     }
   });

@@ -17,10 +17,10 @@ import {
   type TestAtoll,
 } from '@atoll/testing';
 import { damages } from '../simulation/verification/damage.js';
-import { apiDeclaration } from './declaration.js';
+import { apiSchema } from './schema.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
-type Shop = typeof apiDeclaration;
+type Shop = typeof apiSchema;
 type Plan = DrillPlan<Shop, 'us' | 'eu'>;
 
 let servers: MemoryApiServers;
@@ -46,13 +46,13 @@ afterAll(async () => {
 
 const run = (plan: Partial<Plan>) =>
   rehearse(
-    drill<Shop, 'us' | 'eu'>('a cut', {
+    drill<Shop, 'us' | 'eu'>('a partition', {
       config: '',
       perSecond: 20,
       stepSeconds: 0.3,
       load: (client, turn) =>
         client.session().cart.change(`${turn % 3}`, { field: 'views', op: 'increment', by: 1 }),
-      steps: { 'eu is cut off': () => atoll.cut('eu'), 'eu is back': () => atoll.heal() },
+      steps: { 'eu is partitioned': () => atoll.cut('eu'), 'eu is back': () => atoll.heal() },
       expect: { failedRequests: 0, lostWrites: 0 },
       ...plan,
     }),
@@ -62,14 +62,14 @@ const run = (plan: Partial<Plan>) =>
 it('a drill passes if all numbers are as expected', async () => {
   const report = await run({});
   expect([report.passed, report.failures]).toEqual([true, []]);
-  expect(report.steps.map(({ name }) => name)).toEqual(['eu is cut off', 'eu is back']);
+  expect(report.steps.map(({ name }) => name)).toEqual(['eu is partitioned', 'eu is back']);
   const views = (await clients[0]!.readMany('cart', ['0', '1', '2'])).entities.map(
     ({ value }) => value?.['views'],
   );
   expect(views.reduce<number>((sum, one) => sum + Number(one), 0)).toBe(report.total.acknowledgedWrites);
 });
 
-it('a drill measures its operations one by one, and counts stale reads while a region is cut off', async () => {
+it('a drill measures its operations one by one, and counts stale reads while a region is partitioned', async () => {
   const load: Plan['load'] = {
     writes: (client) => client.session().cart.change('one', { field: 'views', op: 'increment', by: 1 }),
     reads: (client) => client.session().cart.read('one'),
@@ -78,14 +78,14 @@ it('a drill measures its operations one by one, and counts stale reads while a r
   const { failures, steps, end } = await run({ load, expect: expectations, stepSeconds: 1 });
   expect(failures).toEqual([
     expect.stringMatching(
-      /^stale reads, reads: expected at most 0, measured [1-9]\d*, exceeded in "eu is cut off"/,
+      /^stale reads, reads: expected at most 0, measured [1-9]\d*, exceeded in "eu is partitioned"/,
     ),
   ]);
   expect(steps[0]?.operations).toMatchObject({ writes: { staleReads: 0 }, reads: { failedRequests: 0 } });
   expect(end).toMatchObject({ conflicts: 0, lostWrites: [] });
 });
 
-it('a drill finds that requests for an eventual type are not linearizable while a region is cut off', async () => {
+it('a drill finds that requests for an eventual type are not linearizable while a region is partitioned', async () => {
   const load: Plan['load'] = (client) =>
     client.session().cart.change('both', { field: 'coupon', op: 'set', value: 'a' });
   const expectations = { nonLinearizable: 0, differences: 0, forks: 0 };
@@ -108,7 +108,7 @@ it('a drill names the entities that differ between regions, and those that only 
     entities.set('cart/value', row);
     Object.assign(event!, { hash });
   });
-  const type = apiDeclaration.entityTypes.get('cart')!;
+  const type = apiSchema.entityTypes.get('cart')!;
   damages['state changed'].plant({ database, entity: row.entity, type, field: 'views', earlier: row });
   Object.assign(event!, { hash: 'damaged' });
   const { failures, end } = await run({
@@ -145,7 +145,7 @@ it('a drill fails with the name of the number that is higher than expected', asy
   expect(passed).toBe(false);
   expect(failures).toEqual([
     expect.stringMatching(
-      /^99 % within: expected at most 0 ms, measured [1-9][\d.]* m?s, exceeded in "eu is (cut off|back)"/,
+      /^99 % within: expected at most 0 ms, measured [1-9][\d.]* m?s, exceeded in "eu is (partitioned|back)"/,
     ),
   ]);
 });
@@ -176,13 +176,13 @@ it.each([
   [{ expect: { lostWrites: { writes: 0 } } }, /^expect\.lostWrites must be a number$/],
   [{ expect: undefined }, /^expect is missing/],
   [{ steps: { 'eu dies': 'kill eu' } }, /^the step "eu dies" must be a function$/],
-])('a drill with a mistake is refused before anything starts: %j', (mistake, message) => {
+])('a drill with a mistake is rejected before anything starts: %j', (mistake, message) => {
   const load = { writes: () => Promise.resolve([]), reads: () => Promise.resolve([]) };
   const plan = { config: '', perSecond: 20, load, steps: {}, expect: {}, ...mistake };
   expect(() => drill('mistaken', plan as unknown as DrillPlan<unknown>)).toThrow(message);
 });
 
-it('a drill refuses regions that are out of contact, and names them', async () => {
+it('a drill rejects regions that are out of contact, and names them', async () => {
   servers.cut();
   await vi.waitFor(
     async () => expect((await findProblems(clients)).contact).toHaveLength(2),
@@ -193,7 +193,7 @@ it('a drill refuses regions that are out of contact, and names them', async () =
   );
 });
 
-it('a drill refuses a load that fails without a fault', async () => {
+it('a drill rejects a load that fails without a fault', async () => {
   const load: Plan['load'] = (client) =>
     client.session().cart.change('1', { field: 'coupon', op: 'set', value: 'too long for it' });
   await expect(run({ load })).rejects.toThrow(/requests failed before any fault: invalid_value/);
@@ -211,7 +211,7 @@ async function startControls(): Promise<{ readonly url: string; readonly close: 
   return { url: `http://127.0.0.1:${port}`, close: () => controls.close() };
 }
 
-describe('a drill on a deployed system', () => {
+describe('a drill on a real deployment', () => {
   let directory: string;
   let controls: Awaited<ReturnType<typeof startControls>>;
   const lines: string[] = [];
@@ -248,25 +248,27 @@ describe('a drill on a deployed system', () => {
   it('runs the command of each fault, and at the end the one that reverts it', async () => {
     const request = (path: string): string => `"${process.execPath}" -e "fetch('${controls.url}/${path}')"`;
     const cut = { run: request('cut'), revert: request('heal') };
-    const report = await runDeployed({ 'eu is cut off': cut });
+    const report = await runDeployed({ 'eu is partitioned': cut });
     expect(report.failures).toEqual([]);
-    expect(report.steps.map(({ name }) => name)).toEqual(['eu is cut off', 'end of: eu is cut off']);
+    expect(report.steps.map(({ name }) => name)).toEqual(['eu is partitioned', 'end of: eu is partitioned']);
     expect(commands()).toEqual([`$ ${cut.run}`, `$ ${cut.revert}`]);
     expect((await readdir(directory)).sort()).toEqual(['deployed.html', 'deployed.json']);
   });
 
-  it('does not begin if an address leads to another region or system', async () => {
+  it('does not begin if an address leads to another region or deployment', async () => {
     const { us, eu } = atoll.regions;
-    for (const changes of [{ regions: { us: eu, eu: us } }, { system: 'staging' }]) {
+    for (const changes of [{ regions: { us: eu, eu: us } }, { deployment: 'staging' }]) {
       const running = runDeployed({ fault: { run: 'true', revert: 'true' } }, changes);
       await expect(running).rejects.toMatchObject({ code: 'wrong_region' });
     }
     expect(commands()).toEqual([]);
   });
 
-  it('refuses a fault without the command that reverts it', () => {
+  it('rejects a fault without the command that reverts it', () => {
     const fault = { run: 'true' } as unknown as Fault;
-    expect(() => runDeployed({ 'eu is cut off': fault })).toThrow(/"eu is cut off" must be .*`revert`/);
+    expect(() => runDeployed({ 'eu is partitioned': fault })).toThrow(
+      /"eu is partitioned" must be .*`revert`/,
+    );
   });
 
   it('does not start while it already runs, because it would end the faults of the first run', async () => {
@@ -280,11 +282,11 @@ describe('a drill on a deployed system', () => {
     await isHealthy();
     const report = await runDeployed({
       first: { run: 'true', revert: 'echo 1' },
-      second: { run: 'echo no rights >&2; exit 3', revert: 'echo 2' },
+      second: { run: 'echo no permission >&2; exit 3', revert: 'echo 2' },
       third: { run: 'echo never', revert: 'true' },
     });
-    expect(report.failures[0]).toMatch(/^step "second" failed: .* ended with 3: no rights$/);
-    expect(commands()).toEqual(['$ true', '$ echo no rights >&2; exit 3', '$ echo 2', '$ echo 1']);
+    expect(report.failures[0]).toMatch(/^step "second" failed: .* ended with 3: no permission$/);
+    expect(commands()).toEqual(['$ true', '$ echo no permission >&2; exit 3', '$ echo 2', '$ echo 1']);
   });
 
   it('names the command if a fault cannot be reverted, and tries it again at the next start', async () => {

@@ -1,7 +1,7 @@
 interface FeedEvent {
   readonly id: string;
   readonly event: string;
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- tests look into notices of any type
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- tests look into notifications of any type
   readonly data: any;
 }
 

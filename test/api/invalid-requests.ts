@@ -113,7 +113,7 @@ const unknownNames: readonly InvalidRequest[] = [
 
 const invalidValues: readonly InvalidRequest[] = [
   {
-    name: 'a value that violates its schema',
+    name: 'a value that violates its value schema',
     url: changes,
     body: operation(set('coupon', 'far too long')),
     code: 'invalid_value',
@@ -127,14 +127,14 @@ const invalidValues: readonly InvalidRequest[] = [
     path: '/operations/0/value',
   },
   {
-    name: 'a nested value that violates its schema',
+    name: 'a nested value that violates its value schema',
     url: changes,
     body: operation(set('address', { city: 'x', lines: ['ok', 7] })),
     code: 'invalid_value',
     path: '/operations/0/value/lines/1',
   },
   {
-    name: 'a nested value in a patch that violates its schema',
+    name: 'a nested value in a patch that violates its value schema',
     method: 'PATCH',
     url: cart,
     body: json({ address: { city: 'x', lines: ['ok', 7] } }),
@@ -250,7 +250,7 @@ const malformedRequests: readonly InvalidRequest[] = [
     path: '/__proto__',
   },
   {
-    name: 'a repeated key',
+    name: 'a duplicate key',
     url: changes,
     body: '{"operations":[],"operations":[]}',
     code: 'invalid_request',

@@ -1,12 +1,12 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
-import type { Notice, QueryPage } from '@atoll/api/types.js';
+import type { ChangeNotification, QueryPage } from '@atoll/api/types.js';
 import type { ListSnapshot, LiveList, Session } from '@atoll/client';
 import { addWinsSet, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { useTwoRegions } from './two-regions.js';
 
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: {
     card: entity({
       fields: {
@@ -23,19 +23,19 @@ const declaration = defineAtoll({
     }),
   },
 });
-type Card = (typeof declaration)['entities']['card'];
-type Person = Session<typeof declaration>;
+type Card = (typeof schema)['entities']['card'];
+type Writer = Session<typeof schema>;
 type Region = 'us' | 'eu';
 
-const { servers, doors, client, regionOf } = useTwoRegions(declaration);
+const { servers, doors, client, regionOf } = useTwoRegions(schema);
 const patience = { timeout: 30_000, interval: 20 };
-/** A slow response on a busy machine must not cause a failover, and no refresh may hide a missed notice. */
+/** A slow response on a busy machine must not cause a failover, and no refresh may hide a missed notification. */
 const steady = { connectMillis: 30_000, refreshMillis: 3_600_000 };
-const writerIn = (region: Region): Person => client(region, steady).session();
+const writerIn = (region: Region): Writer => client(region, steady).session();
 
-const move = (writer: Person, id: string, board: string) =>
+const move = (writer: Writer, id: string, board: string) =>
   writer.card.change(id, { field: 'board', op: 'set', value: board });
-const vote = (writer: Person, id: string, by = 1) =>
+const vote = (writer: Writer, id: string, by = 1) =>
   writer.card.change(id, { field: 'votes', op: 'increment', by });
 
 /** A client beside us that records its requests. The hooks delay them. */
@@ -45,13 +45,13 @@ function observedClient(options: Partial<typeof steady> = {}) {
     queries: [] as { readonly region: Region; readonly board: unknown }[],
     feeds: [] as Region[],
     openFeeds: 0,
-    /** Ids of the notices that all lists have processed. */
+    /** Ids of the notifications that all lists have processed. */
     noticed: [] as string[],
   };
   const hooks = {
     beforeFeed: async (): Promise<unknown> => undefined,
     afterQuery: async (_page: QueryPage): Promise<unknown> => undefined,
-    isNoticeLost: (_notice: Notice): boolean => false,
+    isNotificationLost: (_notification: ChangeNotification): boolean => false,
   };
   for (const name of ['us', 'eu'] as const) {
     const region = regionOf(atoll, name);
@@ -71,9 +71,9 @@ function observedClient(options: Partial<typeof steady> = {}) {
         async *[Symbol.asyncIterator]() {
           seen.openFeeds += 1;
           try {
-            for await (const notice of feed) {
-              if (!hooks.isNoticeLost(notice)) yield notice;
-              seen.noticed.push(notice.id);
+            for await (const notification of feed) {
+              if (!hooks.isNotificationLost(notification)) yield notification;
+              seen.noticed.push(notification.id);
             }
           } finally {
             seen.openFeeds -= 1;
@@ -84,9 +84,9 @@ function observedClient(options: Partial<typeof steady> = {}) {
   }
   const follow = (board: string, limit = 100) =>
     atoll.session().card.followQuery('byBoard', { where: { board }, limit });
-  const noticeOf = (id: string, count = 1) =>
+  const notificationOf = (id: string, count = 1) =>
     expect.poll(() => seen.noticed.filter((one) => one === id).length, patience).toBe(count);
-  return { atoll, seen, hooks, follow, noticeOf };
+  return { atoll, seen, hooks, follow, notificationOf };
 }
 
 const idsOf = (list: Pick<ListSnapshot<Card>, 'entities'> | undefined) => list?.entities.map(({ id }) => id);
@@ -124,12 +124,12 @@ describe('a live list', { timeout: 120_000 }, () => {
   });
 
   it('drops an entity that left between the snapshot of a query and its response', async () => {
-    const [{ follow, hooks, noticeOf }, writer] = [observedClient(), writerIn('us')];
+    const [{ follow, hooks, notificationOf }, writer] = [observedClient(), writerIn('us')];
     await move(writer, 'brief', 'passing');
     hooks.afterQuery = async ({ entities }) => {
       if (entities.length === 0) return;
       await move(writer, 'brief', 'other');
-      await noticeOf('brief');
+      await notificationOf('brief');
     };
     await show(follow('passing')).has();
   });
@@ -151,7 +151,7 @@ describe('a live list', { timeout: 120_000 }, () => {
     expect(list.all.at(-1)?.region).toBe('eu');
   });
 
-  it('is syncing in a region that lacks what it has shown, until that arrives', async () => {
+  it('is syncing in a region that does not have what it has shown, until that arrives', async () => {
     const { follow } = observedClient();
     const list = show(follow('behind'));
     await list.has();
@@ -188,9 +188,9 @@ describe('a live list', { timeout: 120_000 }, () => {
     expect(await elsewhere.card.read('new', { maxWaitMillis: 1 })).toMatchObject({ syncing: true });
   });
 
-  it('finds a change without a notice at its refresh, and yields only what differs', async () => {
+  it('finds a change without a notification at its refresh, and yields only what differs', async () => {
     const { follow, hooks, seen } = observedClient({ refreshMillis: 50 });
-    hooks.isNoticeLost = () => true;
+    hooks.isNotificationLost = () => true;
     const list = show(follow('silent'));
     await expect.poll(() => seen.queries.length, patience).toBeGreaterThan(2);
     await move(writerIn('us'), 's1', 'silent');
@@ -209,11 +209,11 @@ describe('a live list', { timeout: 120_000 }, () => {
   });
 
   it('runs no query for a slow reader, which then gets the latest list', async () => {
-    const [{ follow, seen, noticeOf }, writer] = [observedClient(), writerIn('us')];
+    const [{ follow, seen, notificationOf }, writer] = [observedClient(), writerIn('us')];
     const list = follow('slow');
     await next(list);
     for (const id of ['w1', 'w2', 'w3']) await move(writer, id, 'slow');
-    await noticeOf('w3');
+    await notificationOf('w3');
     expect(seen.queries).toHaveLength(1);
     expect(idsOf(await next(list))).toEqual(['w1', 'w2', 'w3']);
     expect(seen.queries).toHaveLength(2);
@@ -297,7 +297,7 @@ describe('a live list', { timeout: 120_000 }, () => {
     expect(seen.queries.filter(({ region }) => region !== 'us')).toEqual([]);
   });
 
-  it('throws the error of a feed that is refused', async () => {
+  it('throws the error of a feed that is rejected', async () => {
     const cards = client('us')
       .session()
       .entities('deck' as 'card');
@@ -306,7 +306,7 @@ describe('a live list', { timeout: 120_000 }, () => {
   });
 
   it('runs no query for a change that matches no list', async () => {
-    const [{ atoll, follow, seen, noticeOf }, writer] = [observedClient(), writerIn('us')];
+    const [{ atoll, follow, seen, notificationOf }, writer] = [observedClient(), writerIn('us')];
     const { card } = atoll.session();
     const lists = [
       follow('quiet'),
@@ -324,9 +324,9 @@ describe('a live list', { timeout: 120_000 }, () => {
       { field: 'tags', op: 'add', element: 'loud' },
       { field: 'owner', op: 'set', value: 'loud' },
     ]);
-    await noticeOf('noise', 4);
+    await notificationOf('noise', 4);
     await writer.card.delete('noise');
-    await noticeOf('noise', 5);
+    await notificationOf('noise', 5);
     // Two queries of the witness are an interval apart, so a query of another list would be due by then.
     await move(writer, 'x1', 'witness');
     await witness.has('x1');
@@ -363,7 +363,7 @@ describe('a live list', { timeout: 120_000 }, () => {
     const changeUpTo = async (total: number, ...regions: readonly Region[]): Promise<void> => {
       const writers = regions.map(writerIn);
       while (stored < total) {
-        // A write of siblings without `basedOn`, and a delete of a missing card, are refused.
+        // A write of siblings without `basedOn`, and a delete of a missing card, are rejected.
         const batches = writers.map((one) => one.batch(Array.from({ length: 50 }, drawChange)));
         const outcomes = await Promise.all(batches);
         stored += outcomes.flat().filter(({ ok }) => ok).length;

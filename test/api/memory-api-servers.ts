@@ -48,7 +48,7 @@ import {
 } from '@atoll/region/injection-tokens.js';
 import { TelemetryModule } from '@atoll/region/telemetry/telemetry.module.js';
 import { freePort } from './free-port.js';
-import { apiDeclaration } from './declaration.js';
+import { apiSchema } from './schema.js';
 
 const regions = ['us', 'eu'];
 const shards = 4;
@@ -117,42 +117,38 @@ export class MemoryApiServers {
   }
 
   /**
-   * @param declarations per region; `apiDeclaration` for the others. A name besides us and eu adds a region.
+   * @param schemas per region; `apiSchema` for the others. A name besides us and eu adds a region.
    * @param limits that differ from the defaults
    * @param certificates for TLS in all regions
    */
   static async started(
     tokens: readonly AccessToken[] = [],
-    declarations: Readonly<Record<string, Atoll>> = {},
+    schemas: Readonly<Record<string, Atoll>> = {},
     limits: Partial<Limits> = {},
     certificates?: TlsCertificates,
   ): Promise<MemoryApiServers> {
-    const all = [...new Set([...regions, ...Object.keys(declarations)])];
-    return new MemoryApiServers(all, limits, certificates).start(tokens, declarations);
+    const all = [...new Set([...regions, ...Object.keys(schemas)])];
+    return new MemoryApiServers(all, limits, certificates).start(tokens, schemas);
   }
 
   /** Regions whose databases are in Postgres. The caller closes the logs. */
-  static onPostgres(
-    declarations: Readonly<Record<string, Atoll>>,
-    openLog: OpenLog,
-  ): Promise<MemoryApiServers> {
-    return new MemoryApiServers(Object.keys(declarations), {}, undefined, openLog).start([], declarations);
+  static onPostgres(schemas: Readonly<Record<string, Atoll>>, openLog: OpenLog): Promise<MemoryApiServers> {
+    return new MemoryApiServers(Object.keys(schemas), {}, undefined, openLog).start([], schemas);
   }
 
   private async start(
     tokens: readonly AccessToken[],
-    declarations: Readonly<Record<string, Atoll>>,
+    schemas: Readonly<Record<string, Atoll>>,
   ): Promise<this> {
-    for (const region of this.regions)
-      await this.join(region, tokens, declarations[region] ?? apiDeclaration);
+    for (const region of this.regions) await this.join(region, tokens, schemas[region] ?? apiSchema);
     await Promise.all([...this.apiServers.values()].map(({ app }) => app.get<Region>(ENGINE).start()));
     return this;
   }
 
-  /** Starts a region without tokens again, with its database and another declaration. Call `listen` again. */
-  async restart(region: string, declaration: Atoll): Promise<void> {
+  /** Starts a region without tokens again, with its database and another schema. Call `listen` again. */
+  async restart(region: string, schema: Atoll): Promise<void> {
     await this.stopRegion(region);
-    await this.join(region, [], declaration);
+    await this.join(region, [], schema);
     await this.at(region).app.get<Region>(ENGINE).start();
   }
 
@@ -205,7 +201,7 @@ export class MemoryApiServers {
       providers: [
         {
           provide: SETTINGS,
-          useValue: { system: 'default', region, tokens: [...tokens] } satisfies Partial<Settings>,
+          useValue: { deployment: 'default', region, tokens: [...tokens] } satisfies Partial<Settings>,
         },
         { provide: HOST, useValue: host },
         { provide: DECLARED_TYPES, useValue: types },

@@ -29,12 +29,12 @@ import {
   type Session,
 } from '@atoll/client';
 import { AtollHealthIndicator, AtollModule, AtollSession, InjectAtoll, OnChange, sse } from '@atoll/nestjs';
-import type { apiDeclaration } from './declaration.js';
+import type { apiSchema } from './schema.js';
 import { freePort } from './free-port.js';
 import { sendRequest } from './http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
-type Shop = typeof apiDeclaration;
+type Shop = typeof apiSchema;
 type Cart = Shop['entities']['cart'];
 
 interface Order {
@@ -145,11 +145,11 @@ class CartsService {
   }
 }
 
-/** The tests name the person in a header. A real service authenticates the person. */
-const person = ({ headers }: { readonly headers: Readonly<Record<string, string>> }) =>
-  headers['x-person'] ?? 'anonymous';
+/** The tests name the user in a header. A real service authenticates the user. */
+const user = ({ headers }: { readonly headers: Readonly<Record<string, string>> }) =>
+  headers['x-user'] ?? 'anonymous';
 
-const personOfCall = (metadata: grpc.Metadata) => String(metadata.get('x-person')[0] ?? 'anonymous');
+const userOfCall = (metadata: grpc.Metadata) => String(metadata.get('x-user')[0] ?? 'anonymous');
 
 let servers: MemoryApiServers;
 let regions: Readonly<Record<'us' | 'eu', string>>;
@@ -158,7 +158,7 @@ let base: string;
 beforeAll(async () => {
   servers = await MemoryApiServers.started();
   regions = { us: (await servers.listen('us')).base, eu: (await servers.listen('eu')).base };
-  const imports = [AtollModule.forRootAsync({ useFactory: () => ({ nearest: 'eu', regions, person }) })];
+  const imports = [AtollModule.forRootAsync({ useFactory: () => ({ nearest: 'eu', regions, user }) })];
   class ShopModule {}
   Module({ imports, controllers: [CartsController] })(ShopModule);
   app = await NestFactory.create(ShopModule, new FastifyAdapter(), { logger: false });
@@ -187,14 +187,14 @@ describe('a Nest service with AtollModule', () => {
     expect(read.headers.get('atoll-session')).toBeTruthy();
   });
 
-  it('counts a repeated request once', async () => {
+  it('counts a retried request once', async () => {
     const headers = { 'idempotency-key': 'view-1' };
     expect((await send('POST', '/carts/b/views', headers)).body).toEqual({ replayed: false });
     expect((await send('POST', '/carts/b/views', headers)).body).toEqual({ replayed: true });
     expect((await send('GET', '/carts/b')).body).toMatchObject({ views: 1 });
   });
 
-  it('counts the batch of a repeated request once', async () => {
+  it('counts the batch of a retried request once', async () => {
     const headers = { 'idempotency-key': 'pair-1' };
     expect((await send('POST', '/carts/pair/pair', headers)).body).toEqual({ replayed: false, views: 1 });
     expect((await send('POST', '/carts/pair/pair', headers)).body).toEqual({ replayed: true, views: 1 });
@@ -214,8 +214,8 @@ describe('a Nest service with AtollModule', () => {
 
     it.each([
       {
-        what: 'persons',
-        requests: ['ann', 'bob'].map((name) => ({ cart: 'shared', headers: { 'x-person': name } })),
+        what: 'users',
+        requests: ['ann', 'bob'].map((name) => ({ cart: 'shared', headers: { 'x-user': name } })),
         views: { shared: 2 },
       },
       { what: 'carts', requests: [{ cart: 'c1' }, { cart: 'c2' }], views: { c1: 1, c2: 1 } },
@@ -249,7 +249,7 @@ describe('a Nest service with AtollModule', () => {
   it.each([
     ['unavailable', 503, 'all regions are down', '1'],
     ['earlier_attempt_failed', 409, 'all regions are down', null],
-    ['insufficient_rights', 409, 'There are not enough units.', null],
+    ['insufficient_escrow', 409, 'There are not enough units.', null],
     ['unauthenticated', 502, 'The service could not use its data store.', null],
   ])('answers the error %s with status %i', async (code, status, detail, retryAfter) => {
     const failed = await send('GET', '/carts/a/fail', { 'x-code': code });
@@ -283,7 +283,7 @@ describe('a Nest service with AtollModule', () => {
     expect(await receive('a message')).toBe('received a message');
   });
 
-  it('refuses an idempotency key that is too long', async () => {
+  it('rejects an idempotency key that is too long', async () => {
     const failed = await send('POST', '/carts/a/views', { 'idempotency-key': 'a'.repeat(300) });
     expect(failed).toMatchObject({ status: 400, body: { code: 'invalid_mutation_id' } });
   });
@@ -356,7 +356,7 @@ describe('a Nest service with AtollModule', () => {
       value: Handlers.prototype.remember,
     } as PropertyDescriptor);
     class StoppingModule {}
-    Module({ imports: [AtollModule.forRoot({ nearest: 'eu', regions, person })], providers: [Handlers] })(
+    Module({ imports: [AtollModule.forRoot({ nearest: 'eu', regions, user })], providers: [Handlers] })(
       StoppingModule,
     );
     const stopping = await NestFactory.createApplicationContext(StoppingModule, { logger: false });
@@ -385,7 +385,7 @@ describe('a gRPC service of @nestjs/microservices with AtollModule', () => {
   beforeAll(async () => {
     class GrpcModule {}
     Module({
-      imports: [AtollModule.forRoot({ nearest: 'us', regions, person: personOfCall })],
+      imports: [AtollModule.forRoot({ nearest: 'us', regions, user: userOfCall })],
       controllers: [CartsService],
     })(GrpcModule);
     const url = `127.0.0.1:${await freePort()}`;
@@ -428,25 +428,25 @@ describe('a gRPC service of @nestjs/microservices with AtollModule', () => {
     const first = await call('View', { id: 'grpc' }, headers);
     expect(first).toEqual({ body: { views: 1, replayed: false }, session: expect.any(String) });
     const session = { 'atoll-session': String(first.session) };
-    const repeated = await call('View', { id: 'grpc' }, { ...headers, ...session });
-    expect(repeated.body).toEqual({ views: 1, replayed: true });
+    const retried = await call('View', { id: 'grpc' }, { ...headers, ...session });
+    expect(retried.body).toEqual({ views: 1, replayed: true });
     expect((await call('View', { id: 'grpc' }, session)).body).toEqual({ views: 2, replayed: false });
     await expect(call('View', { id: 'grpc' }, { 'atoll-session': 'not-a-token' })).rejects.toMatchObject({
       code: grpc.status.INVALID_ARGUMENT,
     });
   });
 
-  it('counts the batch of a repeated call once', async () => {
+  it('counts the batch of a retried call once', async () => {
     const view = async () =>
       (await call('ViewPair', { id: 'grpc-pair' }, { 'idempotency-key': 'grpc-3' })).body;
     expect(await view()).toEqual({ replayed: false, views: 1 });
     expect(await view()).toEqual({ replayed: true, views: 1 });
   });
 
-  it('executes the calls of other persons, and with other messages, although their key is the same', async () => {
+  it('executes the calls of other users, and with other messages, although their key is the same', async () => {
     const key = { 'idempotency-key': 'grpc-2' };
-    const views = async (id: string, person: string) =>
-      (await call('View', { id }, { ...key, 'x-person': person })).body;
+    const views = async (id: string, user: string) =>
+      (await call('View', { id }, { ...key, 'x-user': user })).body;
     expect(await views('grpc-shared', 'ann')).toEqual({ views: 1, replayed: false });
     expect(await views('grpc-shared', 'bob')).toEqual({ views: 2, replayed: false });
     expect(await views('grpc-own', 'bob')).toEqual({ views: 1, replayed: false });

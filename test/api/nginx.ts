@@ -8,7 +8,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { freePort } from './free-port.js';
 
 /**
- * Starts nginx, which passes each gRPC call to the next of the processes. It repeats no call, and never takes a process out.
+ * Starts nginx, which passes each gRPC call to the next of the processes. It retries no call, and never takes a process out.
  *
  * @param processes `host:port` each
  */

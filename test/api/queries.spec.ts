@@ -1,10 +1,10 @@
 import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
-import { RequestRefused, type Session } from '@atoll/client';
+import { RequestRejected, type Session } from '@atoll/client';
 import { addWinsSet, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { useTwoRegions } from './two-regions.js';
 
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: {
     order: entity({
       fields: {
@@ -22,9 +22,9 @@ const declaration = defineAtoll({
     note: entity({ fields: { text: lastWriterWins(z.string()) } }),
   },
 });
-type Shopper = Session<typeof declaration>;
+type Shopper = Session<typeof schema>;
 
-const { servers, doors, client, regionOf } = useTwoRegions(declaration);
+const { servers, doors, client, regionOf } = useTwoRegions(schema);
 /** A slow response on a busy machine must not cause a failover. */
 const near = (region: 'us' | 'eu') => client(region, { connectMillis: 30_000 });
 
@@ -36,8 +36,8 @@ const place = (session: Shopper, id: string, customer: string, placedAt = '2026-
 const idsOf = ({ entities }: { readonly entities: readonly { readonly id: string }[] }) =>
   entities.map(({ id }) => id);
 
-const refusal = (code: string, members: { readonly session?: string } = {}) =>
-  new RequestRefused({
+const rejection = (code: string, properties: { readonly session?: string } = {}) =>
+  new RequestRejected({
     status: 409,
     code,
     title: '',
@@ -46,7 +46,7 @@ const refusal = (code: string, members: { readonly session?: string } = {}) =>
     requestId: '',
     region: 'us',
     errors: [],
-    ...members,
+    ...properties,
   });
 
 describe('a query of a session', { timeout: 60_000 }, () => {
@@ -96,7 +96,7 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     const atoll = near('us');
     const us = regionOf(atoll, 'us');
     const { query } = us;
-    const quarantined = refusal('entity_quarantined');
+    const quarantined = rejection('entity_quarantined');
     us.query = (type, body, call) => (call?.session ? Promise.reject(quarantined) : query(type, body, call));
     const { order } = atoll.session();
     await order.query('largest');
@@ -129,7 +129,7 @@ describe('a query of a session', { timeout: 60_000 }, () => {
 
   it('reports lost writes once to a session with many tokens, while its live list continues', async () => {
     const atoll = near('us');
-    const lost = refusal('session_lost_writes', { session: await atoll.barrier() });
+    const lost = rejection('session_lost_writes', { session: await atoll.barrier() });
     regionOf(atoll, 'us').readMany = () => Promise.reject(lost);
     const { order } = atoll.session({
       token: Array.from({ length: 32 }, (_, place) => `lost-${place}`).join(),
@@ -139,18 +139,18 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     await expect(order.query('largest')).resolves.toMatchObject({ region: 'us' });
   });
 
-  it('refuses NaN, which JSON would turn into a search for null', async () => {
+  it('rejects NaN, which JSON would turn into a search for null', async () => {
     const { order } = near('us').session();
     const where = { tags: NaN };
-    const refusal = { code: 'invalid_value', message: 'where.tags: expected a finite number, got NaN' };
-    await expect(order.query('byTag', { where })).rejects.toMatchObject(refusal);
-    await expect(order.followQuery('byTag', { where }).next()).rejects.toMatchObject(refusal);
+    const rejection = { code: 'invalid_value', message: 'where.tags: expected a finite number, got NaN' };
+    await expect(order.query('byTag', { where })).rejects.toMatchObject(rejection);
+    await expect(order.followQuery('byTag', { where }).next()).rejects.toMatchObject(rejection);
   });
 
-  it('is refused by the compiler, and by the region, if it does not fit the declaration', async () => {
+  it('is rejected by the compiler, and by the region, if it does not fit the schema', async () => {
     const { order, note } = near('us').session();
-    const codeOf = (call: Promise<unknown>) => call.catch((error: RequestRefused) => error.code);
-    const refused = [
+    const codeOf = (call: Promise<unknown>) => call.catch((error: RequestRejected) => error.code);
+    const rejected = [
       // @ts-expect-error an unknown index
       order.query('byCostumer', { where: { customer: 'ann' } }),
       // @ts-expect-error a type without indexes
@@ -178,7 +178,7 @@ describe('a query of a session', { timeout: 60_000 }, () => {
       // @ts-expect-error a value of the wrong type
       order.followQuery('byCustomer', { where: { customer: 17 } }).next(),
     ];
-    expect(await Promise.all(refused.map(codeOf))).toEqual([
+    expect(await Promise.all(rejected.map(codeOf))).toEqual([
       ...Array<string>(2).fill('unknown_index'),
       ...Array<string>(4).fill('invalid_request'),
       ...Array<string>(3).fill('invalid_value'),

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { buildProgram } from '@atoll/cli/program.js';
+import { buildCli } from '@atoll/cli/cli.js';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import {
   addWinsMap,
@@ -67,8 +67,8 @@ async function connect(region: Region): Promise<void> {
   await vi.waitFor(async () => expect(await at[region].isReady()).toBe(true), patient);
 }
 
-async function deploy(region: Region, declaration: Atoll): Promise<void> {
-  await servers.restart(region, declaration);
+async function deploy(region: Region, schema: Atoll): Promise<void> {
+  await servers.restart(region, schema);
   await connect(region);
 }
 
@@ -86,13 +86,13 @@ const valueIn = async (region: Region) => (await at[region].read(ann)).value;
 
 async function atoll(...args: string[]): Promise<{ readonly code: number; readonly out: string }> {
   const result = { code: -1, out: '' };
-  const program = buildProgram({
+  const cli = buildCli({
     streams: { out: (line) => void (result.out += line), err: () => undefined },
     signalExitCode: () => undefined,
     onExit: (code) => (result.code = code),
   });
   const endpoints = args.includes('--endpoint') ? [] : regions.map((region) => `${region}=${at[region].url}`);
-  await program.parseAsync([...args, ...endpoints.flatMap((one) => ['--endpoint', one])], { from: 'user' });
+  await cli.parseAsync([...args, ...endpoints.flatMap((one) => ['--endpoint', one])], { from: 'user' });
   return result;
 }
 
@@ -150,9 +150,7 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     expect(await valueIn('us')).toMatchObject({ mobile: 'copy' });
   });
 
-  it('atoll clear changes nothing while a region that is cut off declares them', async ({
-    onTestFinished,
-  }) => {
+  it('atoll clear changes nothing while a partitioned region declares them', async ({ onTestFinished }) => {
     servers.cut();
     onTestFinished(() => servers.heal());
     await deploy('us', after);
@@ -192,12 +190,12 @@ describe('a field is renamed, and fields, a nested property and a type are remov
       expect(conflicts.map(({ field }) => field)).toEqual(['*']);
       expect((await client.read(ann)).conflicts).toEqual([]);
       const last = await change(region, 'last', [set('name', region)]);
-      const notices = [];
+      const notifications = [];
       const feed = await client.changes({ after: 'beginning' });
-      for await (const notice of feed) {
-        notices.push(notice);
-        const ids = new Set(notices.map(({ id }) => id));
-        if (ids.has('ann') && ids.has('bob') && notices.some(({ dot }) => dot === last.dot)) break;
+      for await (const notification of feed) {
+        notifications.push(notification);
+        const ids = new Set(notifications.map(({ id }) => id));
+        if (ids.has('ann') && ids.has('bob') && notifications.some(({ dot }) => dot === last.dot)) break;
       }
       feed.stop();
       const responses = await Promise.all([
@@ -205,18 +203,20 @@ describe('a field is renamed, and fields, a nested property and a type are remov
         client.list('customer', {}),
         vi.waitFor(() => client.query('customer', { index: 'byName', where: { name: 'Ann' } }), patient),
         client.history(ann, {}),
-        client.readPast(ann, { at: new Date().toISOString() }),
+        client.readAt(ann, { at: new Date().toISOString() }),
         client.listChanged('customer', { since: new Date(0).toISOString() }),
         client.conflictSummary(),
         client.conflict(conflicts[0]!.id),
         atoll('export', 'customer'),
       ]);
-      expect(JSON.stringify([responses, conflicts, notices])).not.toMatch(/secret|phone|nickname|survey/);
+      expect(JSON.stringify([responses, conflicts, notifications])).not.toMatch(
+        /secret|phone|nickname|survey/,
+      );
       await expect(client.read({ type: 'survey', id: '1' })).rejects.toMatchObject({ code: 'unknown_type' });
     }
   });
 
-  it('a form that was opened before can be sent, and a new value is refused', async () => {
+  it('a form that was opened before can be sent, and a new value is rejected', async () => {
     expect((await patch('eu', form)).body).toMatchObject({ changed: false });
     expect((await patch('eu', { phone: secret })).body).toMatchObject({ changed: false });
     expect((await patch('eu', { name: 'Ann', phone: 'other' })).body).toMatchObject({

@@ -1,14 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { buildProgram } from '@atoll/cli/program.js';
+import { buildCli } from '@atoll/cli/cli.js';
 import { createRegionClient } from '@atoll/client/admin';
 import tour from '../../apps/demo/tour/atoll.config.js';
 import { readText, trackedFiles } from '../conventions/repository.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 
 const token = 'a-token-of-an-operator';
-/** "Not complete yet: repeat the command later". */
-const repeatLater = 5;
+/** "Not complete yet: retry the command later". */
+const retryLater = 5;
 
 const commands = new Map<string, string>();
 for (const path of trackedFiles().filter((file) => /^docs\/operating\/runbooks\/.*\.md$/.test(file)))
@@ -64,7 +64,7 @@ async function atoll(
     signalExitCode: () => undefined,
     onExit: (exitCode: number) => (code = exitCode),
   };
-  await buildProgram(context).parseAsync(args, { from: 'user' });
+  await buildCli(context).parseAsync(args, { from: 'user' });
   return { code, output };
 }
 
@@ -83,7 +83,7 @@ describe('a command of the runbooks succeeds:', () => {
       expect(program).toBe('atoll');
       await vi.waitFor(async () => {
         const { code, output } = await atoll(args);
-        expect(code, output).not.toBe(repeatLater);
+        expect(code, output).not.toBe(retryLater);
         expect([code, output]).toEqual([0, expect.any(String)]);
       }, apiServerStartMillisMax);
     }

@@ -9,14 +9,14 @@ import {
   type BatchChange,
   type BatchOutcome,
   type GuardedSession,
-  type RepeatableRequest,
+  type RetryableRequest,
   type Session,
 } from '@atoll/client';
 import type { BatchOutcome as RegionOutcome } from '@atoll/client/admin';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { useTwoRegions } from './two-regions.js';
 
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: {
     cart: entity({
       fields: { views: counter(), coupon: lastWriterWins(z.string().max(8)), slot: multiValue(z.string()) },
@@ -25,10 +25,10 @@ const declaration = defineAtoll({
     account: entity({ fields: { cents: counter() }, consistency: 'strong', partitionBy: { idBefore: ':' } }),
   },
 });
-type Shop = typeof declaration;
+type Shop = typeof schema;
 type Region = 'us' | 'eu';
 
-const { servers, doors, regionOf, everywhere, ...regions } = useTwoRegions(declaration);
+const { servers, doors, regionOf, everywhere, ...regions } = useTwoRegions(schema);
 
 /** A busy machine must not move a call to another region. The doors of these tests refuse connections, which needs no timeout. */
 const client = (nearest: Region, options: { readonly timeoutMillis?: number } = {}) =>
@@ -37,7 +37,7 @@ const client = (nearest: Region, options: { readonly timeoutMillis?: number } = 
 let ids = 0;
 /** Later ids come later in a list. */
 const newId = (): string => `id-${String((ids += 1)).padStart(5, '0')}`;
-const request = (key: string): RepeatableRequest => ({ key, person: 'ann', content: 'checkout' });
+const request = (key: string): RetryableRequest => ({ key, user: 'ann', content: 'checkout' });
 const keys = [
   ['with a region and a time', () => newMutationId('eu')],
   ['without them', newId],
@@ -103,7 +103,7 @@ describe('a list', () => {
     expect(listed.map(({ id, value }) => [id, value.views])).toEqual(created.map((id) => [id, 1]));
   });
 
-  it('waits for the writes of its session, or says that it lacks them', async () => {
+  it('waits for the writes of its session, or says that it does not have them', async () => {
     const [after, id] = [newId(), newId()];
     const { cart } = await aheadOfUs((session) => session.cart.change(id, view));
     await expect(cart.list({ after, ...strictly })).rejects.toMatchObject(notCaughtUp);
@@ -147,8 +147,8 @@ describe('a batch', () => {
       { type: 'cart', id: c, change: [view, view] },
       { type: 'cart', id: c, delete: true },
     ]);
-    const refused = 'precondition_failed';
-    expect(codesOf(outcomes)).toEqual(['ok', refused, 'invalid_value', refused, 'ok', 'ok']);
+    const rejected = 'precondition_failed';
+    expect(codesOf(outcomes)).toEqual(['ok', rejected, 'invalid_value', rejected, 'ok', 'ok']);
     expect(outcomes[0]).toMatchObject({ written: { type: 'cart', id: a, changed: true, region: 'eu' } });
     const { cart } = client('us').session({ token: session.token });
     expect((await cart.readMany([a, b, c])).map(({ value }) => value?.views)).toEqual([
@@ -188,7 +188,7 @@ describe('a batch', () => {
   });
 
   it.each(keys)(
-    'counts once when its request is repeated in another order, with a key %s',
+    'counts once when its request is retried in another order, with a key %s',
     async (_name, newKey) => {
       const [a, b, key] = [newId(), newId(), newKey()];
       const send = (region: Region, listed: readonly string[]) =>
@@ -224,7 +224,7 @@ describe('a batch', () => {
     return requests;
   }
 
-  it('repeats only the changes that were rejected, and keeps the order of each entity', async () => {
+  it('retries only the changes that were rejected, and keeps the order of each entity', async () => {
     const [a, b] = [newId(), newId()];
     const atoll = client('eu');
     let rejections = 0;
@@ -253,7 +253,7 @@ describe('a batch', () => {
     await expect(read).rejects.toMatchObject(notCaughtUp);
   });
 
-  it('says of a refused change that another region may have stored it', async () => {
+  it('says of a rejected change that another region may have stored it', async () => {
     const [a, b] = [newId(), newId()];
     const atoll = client('eu');
     servers.cut();
@@ -271,7 +271,7 @@ describe('a batch', () => {
     expect(outcomes).toMatchObject([{ written: { region: 'us' } }]);
   });
 
-  it('takes units from another region for the changes that lack them', async () => {
+  it('takes units from another region for the changes that need them', async () => {
     const [tea, cup] = [await stocked(10), await stocked(10)];
     const session = client('eu').session();
     servers.cut();
@@ -284,7 +284,7 @@ describe('a batch', () => {
     expect(outcomes).toMatchObject([
       { written: { region: 'us' } },
       { written: { region: 'eu' } },
-      { error: { code: 'insufficient_rights', retryable: false } },
+      { error: { code: 'insufficient_escrow', retryable: false } },
     ]);
   });
 });
@@ -308,11 +308,11 @@ describe('a transaction', () => {
     const [giro, savings] = accounts();
     const session = client('eu').session();
     expect(await centsOf([giro]), 'the shard has a leader').toEqual([undefined]);
-    const refused = session.transact([
+    const rejected = session.transact([
       { type: 'account', id: giro, change: pay(-5) },
       { type: 'account', id: savings, change: pay(5), ifExists: true },
     ]);
-    await expect(refused).rejects.toMatchObject({ code: 'precondition_failed' });
+    await expect(rejected).rejects.toMatchObject({ code: 'precondition_failed' });
     expect(await centsOf([giro, savings])).toEqual([undefined, undefined]);
     const written = await session.transact(transfer([giro, savings]), { note: 'saved' });
     expect(written).toMatchObject([giro, savings].map((id) => ({ id, changed: true, replayed: false })));
@@ -330,7 +330,7 @@ describe('a transaction', () => {
     expect(await centsOf(pair)).toEqual([-5, 5]);
   });
 
-  it.each(keys)('counts once when its request is repeated, with a key %s', async (_name, newKey) => {
+  it.each(keys)('counts once when its request is retried, with a key %s', async (_name, newKey) => {
     const [pair, key] = [accounts(), newKey()];
     const session = (region: Region) => client(region).session({ request: request(key) });
     await session('eu').transact(transfer(pair));
@@ -360,7 +360,7 @@ describe('a guarded session', () => {
     await session.account.change(id, pay(1), { inputs: [], ifUnchanged: await session.account.read(id) });
   });
 
-  it('refuses weak reads, copies and two versions before it sends anything', async () => {
+  it('rejects weak reads, copies and two versions before it sends anything', async () => {
     const id = newId();
     const session = guard(client('eu').session());
     const earlier = await session.account.read(id, strong);
@@ -401,8 +401,8 @@ describe('a history', () => {
     const { cart } = client('eu').session();
     const { next: after } = await cart.history(id, { limit: 2 });
     await doors.eu.close();
-    const refused = { code: 'page_of_other_region', retryable: false };
-    await expect(cart.history(id, { after })).rejects.toMatchObject(refused);
+    const rejected = { code: 'page_of_other_region', retryable: false };
+    await expect(cart.history(id, { after })).rejects.toMatchObject(rejected);
     expect(await cart.history(id)).toMatchObject({ entries: { length: 3 }, region: 'us' });
   });
 
@@ -444,7 +444,7 @@ describe('a conflict', () => {
     const { cart } = atoll.session();
     const read = await cart.read(id);
     const conflict = await cart.conflict(read.conflicts[0]!);
-    const open = { id, unresolved: true, field: 'slot', decision: 'person' } as const;
+    const open = { id, unresolved: true, field: 'slot', decision: 'user' } as const;
     expect((await cart.conflicts(open)).conflicts).toEqual([conflict]);
     expect((await cart.conflicts({ ...open, field: 'coupon' })).conflicts).toEqual([]);
     await expect(atoll.session().stock.conflict(conflict.id)).rejects.toMatchObject({
@@ -529,7 +529,7 @@ describe('a reservation', () => {
     expect(await unitsOf(tea)).toEqual(left(8));
   });
 
-  it('is cancelled when the work fails, and a repeated request fails in the same way', async () => {
+  it('is cancelled when the work fails, and a retried request fails in the same way', async () => {
     const [tea, key] = [await stocked(10), newMutationId('eu')];
     const steps = payment(() => Promise.reject(new Error('declined')));
     for (const region of ['eu', 'us'] as const) {
@@ -540,7 +540,7 @@ describe('a reservation', () => {
     expect(await unitsOf(tea)).toEqual(left(10));
   });
 
-  it('has its work compensated when it expires, also in a repeated request', async () => {
+  it('has its work compensated when it expires, also in a retried request', async () => {
     const [tea, key] = [await stocked(10), newMutationId('eu')];
     const steps = payment(async () => {
       const startMillis = Date.now();
@@ -566,7 +566,7 @@ describe('a reservation', () => {
     expect(await unitsOf(tea), 'the lost reservation waits for its expiry').toEqual(left(6, 2));
   });
 
-  it('is not compensated while its region is down, and a repeated request confirms it there', async () => {
+  it('is not compensated while its region is down, and a retried request confirms it there', async () => {
     const [tea, key] = [await stocked(10), newMutationId('eu')];
     const steps = payment(() => doors.eu.close());
     const first = client('eu', { timeoutMillis: 100 }).session({ request: request(key) });
@@ -590,7 +590,7 @@ describe('a reservation', () => {
   });
 
   it.each(keys)(
-    'counts once when it is repeated while its region is down, with a key %s',
+    'counts once when it is retried while its region is down, with a key %s',
     async (_name, newKey) => {
       const [tea, key] = [await stocked(10), newKey()];
       const session = () => client('eu').session({ request: request(key) });

@@ -64,11 +64,11 @@ it('a process that stops finishes the gRPC calls in progress', async () => {
       () =>
         client.call('getCaller', {}).then(
           () => 'served',
-          () => 'refused',
+          () => 'rejected',
         ),
       { interval: 5 },
     )
-    .toBe('refused');
+    .toBe('rejected');
   mayEnd.resolve();
   expect((await response).message).toMatchObject({ region: 'us' });
   await closing;

@@ -8,7 +8,7 @@ import { GrpcTestClient } from './grpc-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
 const fields = { body: text(), views: counter() };
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: { note: entity({ fields }), contract: entity({ fields, consistency: 'strong' }) },
 });
 
@@ -16,7 +16,7 @@ let servers: MemoryApiServers;
 let us: RegionClient;
 let grpc: GrpcTestClient;
 beforeAll(async () => {
-  servers = await MemoryApiServers.started([], { us: declaration, eu: declaration });
+  servers = await MemoryApiServers.started([], { us: schema, eu: schema });
   const listening = await servers.listen('us');
   us = createRegionClient({ region: 'us', url: listening.base });
   grpc = new GrpcTestClient(listening.grpc);
@@ -34,7 +34,7 @@ const change = (id: string, operation: FieldOperation, observed?: string) =>
   us.change({ type: 'note', id }, { operations: [operation], observed }, { mutationId: newMutationId('us') });
 const bodyOf = async (id: string) => (await us.read({ type: 'note', id })).value?.body;
 
-/** Applies what the document lacks, and returns the answer. */
+/** Applies what the document is missing, and returns the answer. */
 async function catchUp(id: string, doc: Doc) {
   const { entities } = await us.readMany('note', [id], { texts: { body: base64(encodeStateVector(doc)) } });
   const { update, stateVector } = entities[0]!.texts!.body!;
@@ -43,7 +43,7 @@ async function catchUp(id: string, doc: Doc) {
 }
 
 describe('a splice with an observed version', () => {
-  it('is refused if the text has changed since', async () => {
+  it('is rejected if the text has changed since', async () => {
     const { version } = await change('friday', splice(0, 0, 'Do not ship on Friday'));
     await change('friday', splice(0, 0, 'Note: '), version);
 
@@ -63,7 +63,7 @@ describe('a splice with an observed version', () => {
 });
 
 describe('a read with texts', () => {
-  it('returns only what the document lacks, and the state vector of the region', async () => {
+  it('returns only what the document is missing, and the state vector of the region', async () => {
     const doc = new Doc();
     await change('long', splice(0, 0, 'a'.repeat(3_000)));
     await catchUp('long', doc);
@@ -110,11 +110,11 @@ describe('a read with texts', () => {
       { body: base64(Uint8Array.of(255, 255, 255, 7, 1)) },
       'invalid_request',
     ],
-  ])('refuses %s', async (_, ids, texts, code) => {
+  ])('rejects %s', async (_, ids, texts, code) => {
     await expect(us.readMany('note', ids, { texts })).rejects.toMatchObject({ code });
   });
 
-  it('refuses the level strong, whose answer comes from another region', async () => {
+  it('rejects the level strong, whose answer comes from another region', async () => {
     const read = us.readMany('contract', ['1'], { texts: { body: '' }, consistency: 'strong' });
     await expect(read).rejects.toMatchObject({ code: 'level_not_available' });
   });
@@ -122,10 +122,10 @@ describe('a read with texts', () => {
 
 it('a feed without values still has the version, and says that an entity is deleted', async () => {
   const feed = await us.changes({ type: 'note', id: 'fed', values: false });
-  const notices = feed[Symbol.asyncIterator]();
+  const notifications = feed[Symbol.asyncIterator]();
   const { version } = await change('fed', splice(0, 0, 'tea'));
-  expect((await notices.next()).value).toMatchObject({ value: null, version, cause: 'local' });
+  expect((await notifications.next()).value).toMatchObject({ value: null, version, cause: 'local' });
   await us.remove({ type: 'note', id: 'fed' }, { mutationId: newMutationId('us') });
-  expect((await notices.next()).value).toMatchObject({ value: null, cause: 'deleted' });
+  expect((await notifications.next()).value).toMatchObject({ value: null, cause: 'deleted' });
   feed.stop();
 });

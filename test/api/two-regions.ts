@@ -62,12 +62,12 @@ const names = ['us', 'eu'] as const;
 type Region = (typeof names)[number];
 
 /** Regions in memory for the tests of one file, each behind a door. After each test, the doors are open and the link is healed. */
-export function useTwoRegions<D extends Atoll>(declaration: D) {
+export function useTwoRegions<S extends Atoll>(schema: S) {
   let servers: MemoryApiServers;
   const doors = {} as Record<Region, Door>;
-  const clients = new Map<AtollClient<D>, readonly RegionClient[]>();
+  const clients = new Map<AtollClient<S>, readonly RegionClient[]>();
   beforeAll(async () => {
-    servers = await MemoryApiServers.started([], { us: declaration, eu: declaration });
+    servers = await MemoryApiServers.started([], { us: schema, eu: schema });
     for (const region of names) {
       doors[region] = new Door(Number(new URL((await servers.listen(region)).base).port));
       await doors[region].open();
@@ -87,19 +87,19 @@ export function useTwoRegions<D extends Atoll>(declaration: D) {
   function client(
     nearest: Region,
     options: Omit<Parameters<typeof combineRegions>[1], 'nearest'> = {},
-  ): AtollClient<D> {
+  ): AtollClient<S> {
     const regions = names.map((region) => createRegionClient({ region, url: doors[region].url }));
-    const atoll = combineRegions<D>(regions, { nearest, ...options });
+    const atoll = combineRegions<S>(regions, { nearest, ...options });
     clients.set(atoll, regions);
     return atoll;
   }
 
   /** The client of one region, whose methods a test can replace. */
-  const regionOf = (atoll: AtollClient<D>, name: Region) =>
+  const regionOf = (atoll: AtollClient<S>, name: Region) =>
     clients.get(atoll)?.find(({ region }) => region === name) as Writable<RegionClient>;
 
   /** What a read returns in each region, once both have everything that either has stored. */
-  async function everywhere<T>(read: (session: Session<D>) => Promise<T>): Promise<readonly T[]> {
+  async function everywhere<T>(read: (session: Session<S>) => Promise<T>): Promise<readonly T[]> {
     const token = (await Promise.all(names.map((name) => regionOf(client(name), name).barrier()))).join();
     return Promise.all(names.map((name) => read(client(name).session({ token }))));
   }

@@ -75,7 +75,7 @@ describe('one quarantined event', () => {
   });
 });
 
-describe('an undecided event in a region that is cut off', () => {
+describe('an undecided event in a partitioned region', () => {
   it('stops only lists of its own type', async () => {
     const strongVotes: EntityType = { ...votes, consistency: 'strong', acks: 'local' };
     const world = await MemoryWorld.started({

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { keyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
-import { buildProgram } from '@atoll/cli/program.js';
+import { buildCli } from '@atoll/cli/cli.js';
 import {
   createRegionClient,
   explainsSilence,
@@ -9,7 +9,7 @@ import {
   type Topology,
 } from '@atoll/client/admin';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
-import { apiDeclaration } from './declaration.js';
+import { apiSchema } from './schema.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -30,12 +30,12 @@ describe('a removal that has reached only one region', () => {
       onExit: (exitCode: number) => (code = exitCode),
     };
     const endpoints = [...urls].map(([region, url]) => `${region}=${url}`);
-    await buildProgram(context).parseAsync([...args, '--endpoint', ...endpoints], { from: 'user' });
+    await buildCli(context).parseAsync([...args, '--endpoint', ...endpoints], { from: 'user' });
     return { code, out };
   }
 
   beforeAll(async () => {
-    servers = await MemoryApiServers.started([], { ap: apiDeclaration });
+    servers = await MemoryApiServers.started([], { ap: apiSchema });
     for (const region of regions) urls.set(region, (await servers.listen(region)).base);
     await vi.waitFor(async () => expect((await atoll('status')).code).toBe(0), apiServerStartMillisMax);
     servers.cut();
@@ -54,7 +54,7 @@ describe('a removal that has reached only one region', () => {
       expect(status.out).not.toContain('does not respond');
       return status;
     }, apiServerStartMillisMax);
-    expect(out).not.toContain('cut off');
+    expect(out).not.toContain('partitioned');
     expect(out.match(/The removal of eu has not finished/g)).toHaveLength(1);
     expect(out).toContain(`
   to finish it:
@@ -70,7 +70,7 @@ describe('a removal that has reached only one region', () => {
     await vi.waitFor(async () => {
       const removal = { operation: 'remove-region', subject: 'eu', doneIn: ['us'], pendingIn: ['ap'] };
       expect(JSON.parse((await atoll('--output', 'json', 'status')).out)).toMatchObject(
-        regions.map((region) => ({ region, cutOffFrom: [], topology: { operations: [removal] } })),
+        regions.map((region) => ({ region, partitionedFrom: [], topology: { operations: [removal] } })),
       );
       const advice = expect.stringMatching(/^The removal of eu .* atoll region join eu --apply/) as unknown;
       expect(await findProblems(clients)).toEqual({ contact: [], state: [advice, advice, advice] });
@@ -87,7 +87,7 @@ describe('the settings of the regions', () => {
   /** @param ofEu the names of the keys of eu in each setting, and of the key that signs */
   function topologyOf(
     region: string,
-    { members = regions, public: signed = ['eu'], peer = ['eu'], signing = region } = {},
+    { configured = regions, public: signed = ['eu'], peer = ['eu'], signing = region } = {},
   ) {
     const listOf = (kind: 'peer' | 'public', ofEu: readonly string[]) =>
       new Map(regions.map((one) => [one, (one === 'eu' ? ofEu : [one]).map((name) => bytesOf(name, kind))]));
@@ -97,7 +97,7 @@ describe('the settings of the regions', () => {
       publicKeys: listOf('public', signed),
       peerKeys: listOf('peer', peer),
     });
-    return { region, members, operations: [], keys: fingerprints } as unknown as Topology;
+    return { region, regions: configured, operations: [], keys: fingerprints } as unknown as Topology;
   }
 
   const both = ['eu', 'new'];
@@ -110,7 +110,7 @@ describe('the settings of the regions', () => {
     const found = unfinishedOperations([
       topologyOf('us'),
       topologyOf('eu'),
-      topologyOf('ap', { members: ['ap', 'us'] }),
+      topologyOf('ap', { configured: ['ap', 'us'] }),
     ]);
     expect(found).toMatchObject([
       { operation: 'add-region', subject: 'eu', doneIn: ['us'], pendingIn: ['ap'] },

@@ -66,7 +66,7 @@ describe('two regions in containers', () => {
 
     const first = await write(us, ada, setName('Ada'));
     expect((await readAfter(eu, ada, first)).value).toMatchObject({ name: 'Ada' });
-    // eu may also have fetched the event, which would hide that Kafka refuses it.
+    // eu may also have fetched the event, which would hide that Kafka rejects it.
     await expect.poll(() => readLinks(us), { timeout: healMillisMax }).toMatchObject([{ publishBacklog: 0 }]);
 
     await atoll.cut('eu');
@@ -155,7 +155,7 @@ describe('the image of a region', () => {
 
   it('has no entity types, and says so without ATOLL_CONFIG', () => {
     const { status, stderr } = runImage([]);
-    expect(stderr).toMatch(/^ATOLL_CONFIG is missing: a region needs the declaration .*`atoll build`/m);
+    expect(stderr).toMatch(/^ATOLL_CONFIG is missing: a region needs the schema .*`atoll build`/m);
     expect(status).toBe(1);
   });
 

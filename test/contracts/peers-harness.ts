@@ -7,7 +7,7 @@ import type { Peers, LocalProcesses } from '@atoll/engine/ports/peers.js';
  */
 export interface PeersHarness {
   /** Starts a process of `region` at its first or second address. */
-  join(region: string, index: 0 | 1, handlers: PeerHandlers): Promise<Member>;
+  join(region: string, index: 0 | 1, handlers: PeerHandlers): Promise<JoinedProcess>;
   /** The address of that process, whether or not it runs. */
   address(region: string, index: 0 | 1): string;
   /** Awaits the work while time passes. */
@@ -18,7 +18,7 @@ export interface PeersHarness {
   close(): Promise<void>;
 }
 
-export interface Member {
+export interface JoinedProcess {
   readonly peers: Peers & LocalProcesses;
   /** Ends the process without a shutdown. */
   crash(): Promise<void>;
@@ -47,7 +47,7 @@ export class PeersTest {
   }
 
   /** Starts a process that fails every call for which `changes` has no handler. */
-  join(region: string, index: 0 | 1, changes: Partial<PeerHandlers> = {}): Promise<Member> {
+  join(region: string, index: 0 | 1, changes: Partial<PeerHandlers> = {}): Promise<JoinedProcess> {
     return this.harness.join(region, index, { ...unexpectedCalls, ...changes });
   }
 

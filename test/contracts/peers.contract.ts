@@ -147,9 +147,9 @@ function transfersEscrow(test: PeersTest): void {
     expect(requests).toEqual([escrowRequest]);
   });
 
-  it('returns the reason for a refused escrow request', async () => {
+  it('returns the reason for a rejected escrow request', async () => {
     const eu = await test.join('eu', 0);
-    const response = { kind: 'refused', reason: 'insufficient_rights' } as const;
+    const response = { kind: 'rejected', reason: 'insufficient_escrow' } as const;
     await test.join('us', 0, { grantEscrow: () => Promise.resolve(response) });
     expect(await test.harness.run(eu.peers.requestEscrow('us', escrowRequest))).toEqual(response);
   });
@@ -172,10 +172,10 @@ function sendsHeartbeats(test: PeersTest): void {
       ['ap', 0],
       ['eu', 1],
     ] as const) {
-      const member = await test.join(region, place);
+      const joined = await test.join(region, place);
       const list: Heartbeat[] = [];
       received.set(`${region}/${place}`, list);
-      member.peers.onHeartbeat((one) => list.push(one));
+      joined.peers.onHeartbeat((one) => list.push(one));
     }
     const heartbeat = heartbeatOf('eu', 5);
     const both = (): boolean => received.get('us/0')?.length !== 0 && received.get('us/1')?.length !== 0;
@@ -295,10 +295,10 @@ function sendsAcks(test: PeersTest): void {
       ['us', 1],
       ['ap', 0],
     ] as const) {
-      const member = await test.join(region, place);
+      const joined = await test.join(region, place);
       const list: [string, Ack][] = [];
       received.set(`${region}/${place}`, list);
-      member.peers.onAck((from, ack) => list.push([from, ack]));
+      joined.peers.onAck((from, ack) => list.push([from, ack]));
     }
     let stored = 0;
     const send = (): void => eu.peers.sendAck('us', { shard: 3, actor: 'us~2', stored: ++stored });

@@ -53,7 +53,7 @@ class TransportTest {
     return [new Writer(this.harness, one), new Writer(this.harness, other)];
   }
 
-  /** A process that lacks everything. */
+  /** A process that has no event yet. */
   receiver(): Receiver {
     const receiver = new Receiver();
     this.subscribe(receiver);

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { readText, repositoryRoot, trackedFiles } from './repository.js';
 
-const page = 'docs/internals/protocol.md';
+const protocol = 'docs/internals/protocol.md';
 const invariants = Array.from({ length: 15 }, (_, index) => `INV-${index + 1}`);
-const text = existsSync(join(repositoryRoot, page)) ? readText(page) : '';
+const text = existsSync(join(repositoryRoot, protocol)) ? readText(protocol) : '';
 
 /** The lines about each invariant: from the line that begins with its name to the next such line or heading. */
 function sections(): Map<string, string> {

@@ -27,30 +27,30 @@ function linesWith(pattern: RegExp): readonly string[] {
   );
 }
 
-describe('no page, message or script', () => {
+describe('no document, message or script', () => {
   it.each([
     {
       what: 'lets npx download a program',
-      // Without `--`, npm takes the first options of the program for its own.
+      // Without `--`, npm takes the first options of the CLI for its own.
       pattern: /\b(npx|npm (exec|x)) (?!--no -- )[-@\w]|\b(bunx|pnpx|dlx) /,
       wrong: ['npx atoll dev', "alias atoll='npx @atoll/cli'", 'npx --no atoll', 'pnpm dlx atoll'],
-      right: ['npx --no -- atoll dev'],
+      correct: ['npx --no -- atoll dev'],
     },
     {
       what: 'installs one of our packages by its name',
       pattern: /\b(npm|pnpm|yarn|bun) (i|install|add|create|init)( [^\s`#]+)* @?atoll\b/,
       wrong: ['npm install -D zod @atoll/cli', 'npm i -g atoll', 'yarn add @atoll/client'],
-      right: ['npm install ../atoll/dist/packages/*.tgz'],
+      correct: ['npm install ../atoll/dist/packages/*.tgz'],
     },
     {
       what: 'names one of our images without a registry',
       pattern:
         /(?<![\w/.])atoll[-/](region|postgres|kafka):\w|(\bimage: |FROM |docker (build|run|pull) (\S+ )*)['"]?atoll[-/]/,
       wrong: ['IMAGE:-atoll-region:local', 'image: atoll/region', 'docker run --rm atoll-region'],
-      right: ['image: localhost/atoll-region:local', 'image: registry.example.org/atoll-region:0.1.0'],
+      correct: ['image: localhost/atoll-region:local', 'image: registry.example.org/atoll-region:0.1.0'],
     },
-  ])('$what', ({ pattern, wrong, right }) => {
-    expect([...wrong, ...right].filter((line) => pattern.test(line))).toEqual(wrong);
+  ])('$what', ({ pattern, wrong, correct }) => {
+    expect([...wrong, ...correct].filter((line) => pattern.test(line))).toEqual(wrong);
     expect(linesWith(pattern)).toEqual([]);
   });
 });
@@ -62,7 +62,7 @@ it('no example depends on one of our packages by its name', () => {
   expect(named.filter(isOurs)).toEqual([]);
 });
 
-it('a page that installs our packages from files also installs those that they need, which npm would fetch by name', () => {
+it('a document that installs our packages from files also installs those that they need, which npm would fetch by name', () => {
   const manifests = files
     .filter((path) => /^(libs|apps)\/[^/]+\/package\.json$/.test(path))
     .map(readManifest);
@@ -70,15 +70,15 @@ it('a page that installs our packages from files also installs those that they n
     manifests.map((one) => [one.name, Object.keys({ ...one.dependencies, ...one.peerDependencies })]),
   );
   const command = /npm install .*\/atoll-\{?([\w,]+)\}?-\S*\.tgz/g;
-  const pages = texts.filter((path) => readText(path).match(command) !== null);
-  expect(pages).toContain('docs/guides/services.md');
-  for (const page of pages) {
+  const documents = texts.filter((path) => readText(path).match(command) !== null);
+  expect(documents).toContain('docs/guides/services.md');
+  for (const document of documents) {
     const installed: string[] = [];
-    for (const [line, names = ''] of readText(page).matchAll(command)) {
+    for (const [line, names = ''] of readText(document).matchAll(command)) {
       installed.push(...names.split(',').map((name) => `@atoll/${name}`));
       const needed = installed.flatMap((name) => needs.get(name) ?? []).filter(isOurs);
       const fetched = needed.filter((name) => !installed.includes(name));
-      expect(fetched, `${page}: ${line}`).toEqual([]);
+      expect(fetched, `${document}: ${line}`).toEqual([]);
     }
   }
 });

@@ -19,7 +19,7 @@ export interface ParsedExpression {
  */
 export function parsePromql(expression: string): ParsedExpression {
   const text = ({ from, to }: SyntaxNode): string => expression.slice(from, to);
-  const refuse = (why: string): never => {
+  const reject = (why: string): never => {
     throw new SyntaxError(`${expression}: ${why}`);
   };
   const labelsIn = (node: SyntaxNode | null | undefined): readonly string[] => {
@@ -34,12 +34,12 @@ export function parsePromql(expression: string): ParsedExpression {
 
   const readBinary = (node: SyntaxNode): ParsedExpression => {
     const [left, right] = operands(node).map(read) as [ParsedExpression, ParsedExpression];
-    if (left.kind === 'range' || right.kind === 'range') return refuse('an operator takes no range');
+    if (left.kind === 'range' || right.kind === 'range') return reject('an operator takes no range');
     const series = [...left.series, ...right.series];
     if (left.kind === 'scalar') return { ...right, series };
     if (right.kind === 'scalar' || node.getChild('MatchingModifierClause')) return { ...left, series };
     if (left.by?.toSorted().join() !== right.by?.toSorted().join())
-      return refuse(`(${left.by?.join()}) can never match (${right.by?.join()})`);
+      return reject(`(${left.by?.join()}) can never match (${right.by?.join()})`);
     return { kind: 'vector', by: left.by, series };
   };
 
@@ -50,9 +50,9 @@ export function parsePromql(expression: string): ParsedExpression {
     const by = given.at(-1)?.by;
     const isOfRange = /^(rate|increase|\w+_over_time)$/.test(name);
     if (given.at(-1)?.kind !== (isOfRange ? 'range' : 'vector'))
-      return refuse(`${name} takes other arguments`);
+      return reject(`${name} takes other arguments`);
     if (name === 'histogram_quantile' && by?.includes('le') !== true)
-      return refuse(`${name} needs the label le`);
+      return reject(`${name} needs the label le`);
     const series = given.flatMap((one) => one.series);
     return { kind: 'vector', by: by?.filter((label) => label !== 'le'), series };
   };
@@ -68,9 +68,9 @@ export function parsePromql(expression: string): ParsedExpression {
       case 'MatrixSelector':
         return { ...only(node), kind: 'range' };
       case 'AggregateExpr': {
-        const by = labelsIn(node.getChild('AggregateModifier') ?? refuse('an aggregation names its labels'));
+        const by = labelsIn(node.getChild('AggregateModifier') ?? reject('an aggregation names its labels'));
         const { kind, series } = only(node.getChild('FunctionCallBody') ?? node);
-        if (kind !== 'vector') return refuse('only series can be aggregated');
+        if (kind !== 'vector') return reject('only series can be aggregated');
         return { kind, by, series: series.map((one) => ({ ...one, labels: [...one.labels, ...by] })) };
       }
       case 'FunctionCall':
@@ -83,11 +83,11 @@ export function parsePromql(expression: string): ParsedExpression {
   };
   const only = (node: SyntaxNode): ParsedExpression => {
     const [first] = operands(node);
-    return first ? read(first) : refuse(`${node.name} is not supported here`);
+    return first ? read(first) : reject(`${node.name} is not supported here`);
   };
 
   const tree = parser.parse(expression);
-  tree.iterate({ enter: ({ type }) => (type.isError ? refuse('is not valid PromQL') : undefined) });
+  tree.iterate({ enter: ({ type }) => (type.isError ? reject('is not valid PromQL') : undefined) });
   return read(tree.topNode);
 }
 

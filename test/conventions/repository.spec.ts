@@ -108,15 +108,18 @@ describe('a document', () => {
 
   it('exists if a comment, a message or an alert names its path', () => {
     const named = texts.flatMap((path) =>
-      [...readText(path).matchAll(/(?<![\w/])docs\/[\w-]+\/[\w/-]+\.md/g)].map(([page]) => ({ path, page })),
+      [...readText(path).matchAll(/(?<![\w/])docs\/[\w-]+\/[\w/-]+\.md/g)].map(([target]) => ({
+        path,
+        target,
+      })),
     );
     expect(named.length).toBeGreaterThan(50);
-    expect(named.filter(({ page }) => !files.includes(page))).toEqual([]);
+    expect(named.filter(({ target }) => !files.includes(target))).toEqual([]);
   });
 
   it('is in the index of the documentation, unless its folder has an index', () => {
     const index = readText('docs/README.md');
-    const pages = documents.filter((path) => /^docs\/([\w-]+\/)?(?!README)[\w-]+\.md$/.test(path));
-    expect(pages.filter((path) => !index.includes(`(${path.slice('docs/'.length)})`))).toEqual([]);
+    const listed = documents.filter((path) => /^docs\/([\w-]+\/)?(?!README)[\w-]+\.md$/.test(path));
+    expect(listed.filter((path) => !index.includes(`(${path.slice('docs/'.length)})`))).toEqual([]);
   });
 });

@@ -45,7 +45,7 @@ describe('the summary', () => {
     ],
   });
   const results = [
-    suite('adapters', 'page.spec.ts'),
+    suite('adapters', 'browser.spec.ts'),
     suite('integration', 'console.spec.ts', 'console.spec.ts'),
   ];
 
@@ -60,7 +60,7 @@ describe('the summary', () => {
         'adapters: 5 passed, 0 failed, 1 skipped, 1 s',
         'integration: 5 passed, 0 failed, 2 skipped, 1 s',
         'skipped: Chromium is missing',
-        '  - page.spec.ts (1)',
+        '  - browser.spec.ts (1)',
         '  - console.spec.ts (2)',
         '10 passed, 0 failed, 3 skipped\n',
       ].join('\n'),

@@ -1,19 +1,19 @@
-/** Code between fences in a Markdown page. */
+/** Code between fences in a Markdown document. */
 export interface CodeBlock {
   readonly language: string;
   readonly code: string;
-  /** The number of its first line in the page. */
+  /** The number of its first line in the document. */
   readonly line: number;
   /** The path that a comment in its first line names, such as `// atoll.config.ts`. */
   readonly file: string | undefined;
 }
 
-export function codeBlocksOf(page: string): readonly CodeBlock[] {
-  return [...page.matchAll(/^( *)```(\w*)\n([^]*?)^\1```$/gm)].map(
+export function codeBlocksOf(document: string): readonly CodeBlock[] {
+  return [...document.matchAll(/^( *)```(\w*)\n([^]*?)^\1```$/gm)].map(
     ({ 2: language = '', 3: code = '', index }) => ({
       language,
       code,
-      line: page.slice(0, index).split('\n').length + 1,
+      line: document.slice(0, index).split('\n').length + 1,
       file: /^(?:\/\/|<!--) ([\w/.-]+\.\w+)(?: -->)?\n/.exec(code)?.[1],
     }),
   );

@@ -5,14 +5,14 @@ import { readText, repositoryRoot, trackedFiles } from '../conventions/repositor
 import { codeBlocksOf, type CodeBlock } from './code-blocks.js';
 
 /*
- * Each page is compiled like a small project. A snippet whose first line names a file is that file, and others can import it.
+ * Each document is compiled like a small project. A snippet whose first line names a file is that file, and others can import it.
  */
 
 /** These show signatures, or parts of packages that no service uses. */
-const notCompiled = /^docs\/reference\/(client|declaration)\.md$|^libs\/engine\//;
+const notCompiled = /^docs\/reference\/(client|schema)\.md$|^libs\/engine\//;
 
-/** A page without an `atoll.config.ts` uses the one of this page. */
-const pageOfShop = 'docs/guides/modelling.md';
+/** A document without an `atoll.config.ts` uses the one of this document. */
+const shopGuide = 'docs/guides/modelling.md';
 
 const session = "import('@atoll/client').Session<typeof import('./atoll.config.js').default>";
 
@@ -49,13 +49,13 @@ const options: ts.CompilerOptions = {
 };
 
 interface Snippet extends CodeBlock {
-  readonly page: string;
+  readonly document: string;
 }
 
-const snippetsOf = (page: string, text = readText(page)): readonly Snippet[] =>
+const snippetsOf = (document: string, text = readText(document)): readonly Snippet[] =>
   codeBlocksOf(text)
     .filter(({ language }) => language === 'ts' || language === 'tsx')
-    .map((block) => ({ ...block, page }));
+    .map((block) => ({ ...block, document }));
 
 /** The given names go to the end, so that the numbers of the lines stay. Whole files get only those of the application. */
 function withGivenNames({ code, file }: Snippet): string {
@@ -68,13 +68,13 @@ function withGivenNames({ code, file }: Snippet): string {
   return code + missing.map(([name, type]) => `declare const ${name}: ${type};\n`).join('');
 }
 
-/** `page:line: message` for each error. The files are only in memory. */
+/** `document:line: message` for each error. The files are only in memory. */
 function errorsIn(snippets: readonly Snippet[]): readonly string[] {
-  const shop = snippetsOf(pageOfShop).find(({ file }) => file === 'atoll.config.ts')!;
-  const pathOf = (page: string, file: string): string => join(repositoryRoot, 'test', page, file);
+  const shop = snippetsOf(shopGuide).find(({ file }) => file === 'atoll.config.ts')!;
+  const pathOf = (document: string, file: string): string => join(repositoryRoot, 'test', document, file);
   const files = new Map([
-    ...snippets.map(({ page }) => [pathOf(page, 'atoll.config.ts'), shop] as const),
-    ...snippets.map((one) => [pathOf(one.page, one.file ?? `${one.line}.${one.language}`), one] as const),
+    ...snippets.map(({ document }) => [pathOf(document, 'atoll.config.ts'), shop] as const),
+    ...snippets.map((one) => [pathOf(one.document, one.file ?? `${one.line}.${one.language}`), one] as const),
   ]);
   const folders = new Set([...files.keys()].map(dirname));
   const host = ts.createCompilerHost(options);
@@ -83,26 +83,26 @@ function errorsIn(snippets: readonly Snippet[]): readonly string[] {
   host.fileExists = (path) => files.has(path) || ts.sys.fileExists(path);
   host.readFile = (path) => (files.has(path) ? withGivenNames(files.get(path)!) : ts.sys.readFile(path));
   const program = ts.createProgram([...files.keys()], options, host);
-  return [...files].flatMap(([path, { page, line }]) => {
+  return [...files].flatMap(([path, { document, line }]) => {
     const source = program.getSourceFile(path)!;
     const errors = [...program.getSyntacticDiagnostics(source), ...program.getSemanticDiagnostics(source)];
     return errors.map(({ start = 0, messageText }) => {
       const place = line + source.getLineAndCharacterOfPosition(start).line;
-      return `${page}:${place}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`;
+      return `${document}:${place}: ${ts.flattenDiagnosticMessageText(messageText, ' ')}`;
     });
   });
 }
 
-const pages = trackedFiles().filter((path) => path.endsWith('.md') && !notCompiled.test(path));
+const documents = trackedFiles().filter((path) => path.endsWith('.md') && !notCompiled.test(path));
 
 it('no snippet is marked in a way that the compiler would skip', () => {
   const isSkipped = ({ language }: CodeBlock): boolean =>
     /^([cm]?jsx?|javascript|typescript)$/.test(language);
-  expect(pages.filter((page) => codeBlocksOf(readText(page)).some(isSkipped))).toEqual([]);
+  expect(documents.filter((document) => codeBlocksOf(readText(document)).some(isSkipped))).toEqual([]);
 });
 
-it('every snippet of TypeScript in the pages compiles, and a wrong one does not', () => {
-  const snippets = pages.flatMap((page) => snippetsOf(page));
+it('every snippet of TypeScript in the documents compiles, and a wrong one does not', () => {
+  const snippets = documents.flatMap((document) => snippetsOf(document));
   expect(snippets.length).toBeGreaterThan(40);
   const wrong = "```ts\nawait shopper.cart.change('42', { field: 'coupon', op: 'set', value: 3 });\n```";
   expect(errorsIn([...snippets, ...snippetsOf('wrong.md', wrong)])).toEqual([

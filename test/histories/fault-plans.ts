@@ -14,7 +14,7 @@ export type FaultSet = (typeof faultSets)[number];
 export const normalDelay: Delay = { oneWayMillis: 8, jitterMillis: 2 };
 const longDelay: Delay = { oneWayMillis: 150, jitterMillis: 30 };
 
-/** Cuts in both directions and in one, a region cut off from all others, and long delays. */
+/** Partitions in both directions and in one, a region partitioned from all others, and long delays. */
 const links: readonly FaultStep[] = [
   { at: 0.08, act: (faults) => faults.cut('us', 'eu') },
   { at: 0.18, act: (faults) => faults.heal('us', 'eu') },
@@ -62,7 +62,7 @@ const processes: readonly FaultStep[] = [
   { at: 0.9, act: (faults) => faults.start('us', 'postgres') },
 ];
 
-/** Planned and forced handovers, one by one and in quick succession, also while the old leaders are cut off or paused. */
+/** Planned and forced handovers, one by one and in quick succession, also while the old leaders are partitioned or paused. */
 const handovers: readonly FaultStep[] = [
   { at: 0.06, act: (faults) => faults.handOver('us', 'planned') },
   { at: 0.14, act: (faults) => faults.handOver('eu', 'planned') },

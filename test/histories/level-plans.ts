@@ -34,7 +34,7 @@ const clientOptionsOf: Readonly<Record<Level, HistoryPlan['clientOptions']>> = {
   session: () => ({ session: true, maxWaitMillis }),
   causal: () => ({ session: true, consistency: 'causal', maxWaitMillis }),
   bounded: (client) => ({
-    consistency: `bounded;max=${client % 2 === 0 ? 400 : 1_500}ms;else=${client % 3 === 0 ? 'refuse' : 'fetch'}`,
+    consistency: `bounded;max=${client % 2 === 0 ? 400 : 1_500}ms;else=${client % 3 === 0 ? 'reject' : 'fetch'}`,
     maxWaitMillis,
   }),
   quorum: () => ({ consistency: 'quorum', acks: 'majority', maxWaitMillis }),

@@ -66,7 +66,7 @@ async function main(given: HistoriesArguments): Promise<boolean> {
     const harness = await openFaultHarness(stack.descriptor, {
       regions,
       latency: { default: normalDelay, links: {} },
-      declaration: compiledModule('histories/declaration.js'),
+      schema: compiledModule('histories/schema.js'),
     });
     try {
       for (let first = 0; first < given.plans.length; first += concurrentPlans) {

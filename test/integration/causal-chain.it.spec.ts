@@ -13,7 +13,7 @@ let suite: FaultHarness;
 beforeAll(async () => {
   suite = await openFaultHarness(inject('devStack'), {
     regions: ['us', 'eu'],
-    declaration: compiledModule('api/declaration.js'),
+    schema: compiledModule('api/schema.js'),
   });
 });
 afterAll(() => suite?.close());

@@ -5,10 +5,10 @@ import type { TestContext } from 'vitest';
 import { requiredProgram } from '../required-program.js';
 import { sized } from '../scenario-size.js';
 
-/** For anything that a page waits for, on a busy machine. */
+/** For anything that a tab waits for, on a busy machine. */
 const waitMillisMax = 100_000;
 
-/** The pages pause between the steps of a situation, and between two questions to a region. The full size has their own pace. */
+/** The screens pause between the steps of a situation, and between two questions to a region. The full size has their own pace. */
 const pauseMillisMax = sized({ short: 300, full: Infinity });
 const shortenPauses = `{
   const set = setTimeout;
@@ -22,13 +22,13 @@ export async function launchChromium(context: TestContext): Promise<Browser> {
   return chromium.launch({ executablePath, chromiumSandbox: false, args: ['--disable-gpu'] });
 }
 
-/** Opens pages of the console in Chromium, and collects their errors. */
+/** Opens screens of the console in Chromium, and collects their errors. */
 export class ConsoleBrowser {
   private browser: Browser | undefined;
-  /** Errors of the last page. Refused changes are part of some tests. */
+  /** Errors of the last tab. Rejected changes are part of some tests. */
   errors: string[] = [];
 
-  /** The page is closed at the end of the test. */
+  /** The tab is closed at the end of the test. */
   async open(context: TestContext): Promise<Page> {
     this.browser ??= await launchChromium(context);
     const page = await this.browser.newPage({ reducedMotion: 'reduce' });
@@ -85,7 +85,7 @@ interface Violation {
 export async function violations(page: Page, frame = page.mainFrame()): Promise<readonly string[]> {
   if (await frame.evaluate('window.axe === undefined')) await frame.evaluate(axe);
   const found: string[] = [];
-  // The dark page differs only in its colours.
+  // The dark theme differs only in its colours.
   for (const [colorScheme, runOnly] of [['light'], ['dark', colourRules]] as const) {
     await page.emulateMedia({ colorScheme });
     // It takes longer to describe and to transfer the elements that pass than to check them.

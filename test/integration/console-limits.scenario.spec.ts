@@ -5,7 +5,7 @@ import type { BatchChange, FieldOperation } from '@atoll/api/types.js';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { AtollError } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
-import { tourDeclaration } from '@atoll/demo/programs.js';
+import { tourSchema } from '@atoll/demo/programs.js';
 import { sized } from '../scenario-size.js';
 import { ConsoleBrowser, violations } from './console-browser.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
@@ -26,7 +26,7 @@ let page: Page;
 beforeAll(async () => {
   atoll = await openFaultHarness(inject('devStack'), {
     regions: ['us', 'eu', 'ap'],
-    declaration: tourDeclaration,
+    schema: tourSchema,
   });
   const regions = atoll.regions.map((region) => ({ region, url: atoll.url(region) }));
   // The clients of the harness do not wait long enough for large batches.
@@ -44,7 +44,7 @@ beforeAll(async () => {
     });
   await atoll.heal();
   await converged();
-  // From now on, ap is dead, and eu is cut off with a change that us lacks.
+  // From now on, ap is dead, and eu is partitioned with a change that us is missing.
   await atoll.kill('ap');
   await atoll.cut('eu');
   await writeMany('eu', 1, () => 'long', addTea);
@@ -87,7 +87,7 @@ async function writeMany(
         operations: [operation],
         mutationId: randomUUID(),
       }));
-      // A busy region refuses changes or whole batches, which can be sent again.
+      // A busy region rejects changes or whole batches, which can be sent again.
       for (let left = changes; left.length > 0;) {
         const response = await client.batch(left).catch((error: unknown) => {
           if (error instanceof AtollError && error.code === 'overloaded') return undefined;
@@ -121,7 +121,7 @@ it('shows an entity with a long history in pages, and which change has not arriv
   await page.getByRole('button', { name: 'More' }).click();
   await expect.poll(() => page.locator('tbody tr').count()).toBe(100);
   await page.goto(`${server.url}/entities/cart/long`);
-  await page.getByText('ap does not answer. us lacks 1 change of eu.').waitFor();
+  await page.getByText('ap does not answer. us is missing 1 change of eu.').waitFor();
   await page.getByRole('row', { name: `tea ${eventCount} ${eventCount + 1}` }).waitFor();
   const rows = page.locator('.history tbody tr');
   const before = await rows.count();

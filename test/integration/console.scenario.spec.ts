@@ -11,7 +11,7 @@ import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-ser
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
 import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
 import { awaitConvergence, createRegionClient, joinRegion, removeRegion, verify } from '@atoll/client/admin';
-import { tourDeclaration } from '@atoll/demo/programs.js';
+import { tourSchema } from '@atoll/demo/programs.js';
 import { addWinsSet, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { sendRequest } from '../api/http-client.js';
@@ -29,9 +29,9 @@ let links: StackLinks;
 let server: ConsoleServer;
 const browser = new ConsoleBrowser();
 beforeAll(async () => {
-  regions = await openFaultHarness(inject('devStack'), { regions: names, declaration: tourDeclaration });
+  regions = await openFaultHarness(inject('devStack'), { regions: names, schema: tourSchema });
   links = new StackLinks(regions.stack, {
-    // Longer than a busy browser takes from one page to the next.
+    // Longer than a busy browser takes from one screen to the next.
     leaseMillis: 2_000,
     ...sized({ short: { slowMillis: 30 }, full: {} }),
   });
@@ -52,12 +52,12 @@ beforeEach(async (context) => {
   page = await browser.open(context);
 });
 
-/** A page can show what any region has: the one that answers first. */
+/** A screen can show what any region has: the one that answers first. */
 async function converged(): Promise<void> {
   expect(await awaitConvergence(regions.clients, convergedMillisMax)).toEqual([]);
 }
 
-/** Does the step that the page offers, when it is offered. */
+/** Does the step that the screen offers, when it is offered. */
 async function choose(name: string): Promise<void> {
   await page.locator('button.main[aria-disabled="false"]', { hasText: name }).click();
 }
@@ -113,7 +113,7 @@ async function takePicture(path: string): Promise<void> {
   await page.setViewportSize({ width: 1360, height: 1200 });
   const story = await page.locator('main').boundingBox();
   const diagram = await page.locator('.diagram').boundingBox();
-  if (story === null || diagram === null) throw new Error('the page has no diagram');
+  if (story === null || diagram === null) throw new Error('the screen has no diagram');
   // The times stand on the left of the diagram.
   const [left, top] = [story.x - 64, story.y - 16];
   const clip = { x: left, y: top, width: story.width + 80, height: diagram.y + diagram.height - top };
@@ -158,8 +158,8 @@ describe('Play', () => {
     await choose('Play');
     await page.locator('.card footer').first().getByText('Sold').waitFor();
     expect(await shownIn('us')).toEqual({ 'Tin of tea': '0 left' });
-    const refused = 'Refused: us has the right';
-    for (const [index, state] of ['Sold', refused, refused].entries()) {
+    const rejected = 'Rejected: us holds the escrow';
+    for (const [index, state] of ['Sold', rejected, rejected].entries()) {
       await page.locator('.card footer').nth(index).getByText(state).waitFor();
     }
     expect(await Promise.all(names.map(shownIn))).toEqual(
@@ -176,7 +176,7 @@ describe('Play', () => {
   it('shows the result, and does not offer to play, after the last item was sold while connected', async () => {
     await page.goto(`${server.url}/play/last-item`);
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Play' }).waitFor();
-    // The link was cut by the test before: until eu can ask us for the right, it refuses.
+    // The link was cut by the test before: until eu can ask us for the escrow, it rejects the change.
     const buy = page.getByRole('button', { name: 'Buy a tin of tea in eu' });
     const isSold = async (): Promise<boolean> => {
       // An earlier click can disable the button at any moment. Without `force`, the click would wait until it is enabled.
@@ -230,10 +230,10 @@ describe('Play', () => {
     expect(browser.errors).toEqual([]);
   });
 
-  it('captures a payment once, and refuses it in a region that cannot reach a majority', async () => {
+  it('captures a payment once, and rejects it in a region that cannot reach a majority', async () => {
     await page.goto(`${server.url}/play/payment`);
     await choose('Play');
-    for (const [index, state] of ['Captured', 'Has all changes', 'Refused: no majority'].entries()) {
+    for (const [index, state] of ['Captured', 'Has all changes', 'Rejected: no majority'].entries()) {
       await page.locator('.card footer').nth(index).getByText(state).waitFor();
     }
     await expect
@@ -285,7 +285,7 @@ describe('Play', () => {
     expect(await violations(page)).toEqual([]);
   });
 
-  it('connects the links again when its pages are closed, but not those that others have cut', async () => {
+  it('connects the links again when its tabs are closed, but not those that others have cut', async () => {
     const isCut = async (from: string, to: string) =>
       (await regions.stack.link(from, to).status()).cut !== undefined;
     await page.goto(server.url);
@@ -315,7 +315,7 @@ describe('Play', () => {
     await page.getByText('us – eu cut').waitFor({ state: 'attached' });
     await regions.stack.link('us', 'eu').heal();
     await release();
-    // The page shows the earlier run for one more frame.
+    // The screen shows the earlier run for one more frame.
     await page.getByText('Links cut').first().waitFor({ state: 'detached' });
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Play' }).waitFor();
     await page.getByText('All show the same cart.').waitFor();
@@ -324,12 +324,12 @@ describe('Play', () => {
 });
 
 describe('Entities', () => {
-  it('says which region lacks which change, and why an entity has its value', async () => {
+  it('says which region is missing which change, and why an entity has its value', async () => {
     await page.goto(`${server.url}/play/cart`);
     await choose('Play');
     await page.getByText('cup +1').first().waitFor();
     await page.getByRole('link', { name: 'cart/play-' }).click();
-    await page.getByText('ap lacks 3 changes of eu and us.').waitFor();
+    await page.getByText('ap is missing 3 changes of eu and us.').waitFor();
     const history = page.locator('.history tbody tr', { hasText: 'tea removed' });
     expect(await history.locator('td').last().innerText()).toMatch(/^not us\s+eu\s+not ap$/);
     expect(await violations(page)).toEqual([]);
@@ -558,7 +558,7 @@ it('offers only what the access token allows, and names the role that is missing
     await page.getByRole('heading', { name: 'cart/1' }).waitFor();
     expect(await page.getByRole('button', { name: 'Change…' }).count()).toBe(0);
     await page.goto(`${reading.url}/conflicts`);
-    await page.getByRole('heading', { name: 'Nothing waits for a person' }).waitFor();
+    await page.getByRole('heading', { name: 'Nothing waits for a user' }).waitFor();
     expect(await violations(page)).toEqual([]);
   } finally {
     await reading.close();
@@ -567,7 +567,7 @@ it('offers only what the access token allows, and names the role that is missing
 });
 
 it('`atoll console` shows regions with a token that only observes, and keeps it from the browser and from other sites', async () => {
-  const token = 'the-token-of-a-person-on-call';
+  const token = 'the-token-of-an-operator-on-call';
   const memory = await MemoryApiServers.started([{ role: 'observe', name: 'on call', token }]);
   onTestFinished(() => memory.stop());
   const [us, eu] = [await memory.listen('us'), await memory.listen('eu')];
@@ -634,7 +634,7 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
 describe('Regions', () => {
   it('moves the leaders of strong shards, after it has shown what would change', async () => {
     const leaders = async (): Promise<readonly unknown[]> => {
-      const { body } = await sendRequest(regions.url('us'), { method: 'GET', url: '/v1/admin/members' });
+      const { body } = await sendRequest(regions.url('us'), { method: 'GET', url: '/v1/admin/voters' });
       return [
         ...new Set((body.shards as readonly { readonly leader: unknown }[]).map(({ leader }) => leader)),
       ];
@@ -711,10 +711,10 @@ describe('Regions', () => {
   });
 
   it('names a region whose load balancer answers with an error page', async () => {
-    const balancer = await serveOther((_request, response) =>
+    const loadBalancer = await serveOther((_request, response) =>
       response.writeHead(503).end('<h1>No server</h1>'),
     );
-    await page.goto(`${(await serveDeployed({ ap: balancer })).url}/regions`);
+    await page.goto(`${(await serveDeployed({ ap: loadBalancer })).url}/regions`);
     await page.getByRole('heading', { name: 'ap does not respond' }).waitFor();
     await page.getByRole('cell', { name: 'status 503' }).waitFor();
   });
@@ -749,7 +749,7 @@ describe('Regions', () => {
 });
 
 async function whileApart(work: () => Promise<void>): Promise<void> {
-  // Without a page that watches the links, they are connected again after a while.
+  // Without a tab that watches the links, they are connected again after a while.
   const stopWatching = links.watch(() => undefined);
   await links.change({ isCut: true });
   await work();
@@ -783,7 +783,7 @@ async function countOpen(region: string, type: string, id: string): Promise<numb
 }
 
 describe('Conflicts', () => {
-  it('lets a person choose one of three values by a key, and change the decision', async () => {
+  it('lets a user choose one of three values by a key, and change the decision', async () => {
     const id = 'conflicts-weekly';
     await changeApart([
       ['us', 'meeting', id, 'slot', 'Monday'],
@@ -877,7 +877,7 @@ describe('Conflicts', () => {
     await expect.poll(() => countOpen('us', 'meeting', id)).toBe(1);
     await page.setViewportSize({ width: 390, height: 844 });
     await page.goto(`${server.url}/conflicts`);
-    const list = page.getByRole('navigation', { name: 'For a person' });
+    const list = page.getByRole('navigation', { name: 'For a user' });
     const link = list.getByRole('link', { name: `meeting/${id}` });
     await link.waitFor();
     expect(await page.getByRole('button', { name: 'Keep 10:00' }).isVisible()).toBe(false);
@@ -903,7 +903,7 @@ async function slotsOf(id: string): Promise<readonly unknown[]> {
 }
 
 // The last test: it leaves two regions.
-it('shows a region that has stopped with the command to run, then the events that it lacks, then that it was removed', async () => {
+it('shows a region that has stopped with the command to run, then the events that it is missing, then that it was removed', async () => {
   const at = (region: string) => createRegionClient({ region, url: regions.url(region) });
   await at('us').change(
     { type: 'cart', id: 'to-fetch' },
@@ -925,7 +925,7 @@ it('shows a region that has stopped with the command to run, then the events tha
   try {
     await database.query('begin; lock table atoll.event in share mode');
     await joinRegion(at('ap'), { dryRun: false });
-    await page.getByText(/joins the others with a new database: it lacks [1-9]\d* events/).waitFor();
+    await page.getByText(/joins the others with a new database: it is missing [1-9]\d* events/).waitFor();
   } finally {
     await database.end();
   }

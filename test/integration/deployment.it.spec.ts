@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { beforeAll, describe, expect, inject, test, vi, type TestContext } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
-import { buildProgram } from '@atoll/cli/program.js';
+import { buildCli } from '@atoll/cli/cli.js';
 import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
@@ -20,12 +20,12 @@ const buildMillisMax = 300_000;
 const patience = { timeout: 100_000, interval: 100 };
 const chart = join(repositoryRoot, 'deploy', 'helm');
 
-let declaration: string;
+let schema: string;
 beforeAll(async () => {
   await build();
-  const folder = await mkdtemp(join(tmpdir(), 'atoll-declaration-'));
-  declaration = join(folder, 'atoll.config.js');
-  const command = ['build', compiledModule('api/declaration.js'), '--out', declaration];
+  const folder = await mkdtemp(join(tmpdir(), 'atoll-schema-'));
+  schema = join(folder, 'atoll.config.js');
+  const command = ['build', compiledModule('api/schema.js'), '--out', schema];
   await promisify(execFile)(process.execPath, [join(repositoryRoot, 'bin', 'atoll.js'), ...command]);
   return () => rm(folder, { recursive: true });
 }, buildMillisMax);
@@ -34,7 +34,7 @@ beforeAll(async () => {
 async function atoll(...args: readonly string[]): Promise<string> {
   let [code, printed] = [-1, ''];
   const print = (text: string): void => void (printed += text);
-  await buildProgram({
+  await buildCli({
     streams: { out: print, err: print },
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),
@@ -43,7 +43,7 @@ async function atoll(...args: readonly string[]): Promise<string> {
   return printed;
 }
 
-/** A folder of `atoll init`, on the servers of the shared stack. Its system has a random name, and so its own topics. */
+/** A folder of `atoll init`, on the servers of the shared stack. Its deployment has a random name, and so its own topics. */
 class Deployment {
   readonly ports = new Map<string, { readonly http: number; readonly grpc: number }>();
   private readonly cleanups: (() => Promise<unknown>)[] = [];
@@ -71,7 +71,7 @@ class Deployment {
       const database = await OwnDatabase.create(stack, region);
       this.cleanups.push(() => database.drop());
       await writeFile(join(this.dir, region, 'secrets', 'postgres-url'), database.url);
-      await cp(declaration, join(this.dir, region, 'atoll.config.js'));
+      await cp(schema, join(this.dir, region, 'atoll.config.js'));
       this.ports.set(region, { http: await freePort(), grpc: await freePort() });
     }
     for (const file of [
@@ -138,7 +138,7 @@ class Deployment {
     );
   }
 
-  /** The status code of a request over TLS, which trusts only the CA of this system. */
+  /** The status code of a request over TLS, which trusts only the CA of this deployment. */
   async statusOf(region: string, path: string, { token = '', servername = 'localhost' } = {}) {
     const ca = await readFile(join(this.dir, 'ca.pem'));
     const headers = token === '' ? {} : { authorization: `Bearer ${token}` };
@@ -202,12 +202,7 @@ async function helm(context: Pick<TestContext, 'skip'>, ...args: readonly string
 /** The options of the documentation, for region us. */
 const valuesOf = (dir: string): readonly string[] => [
   ...['--set', 'image=localhost/atoll-region:local'],
-  ...[
-    '--set-file',
-    `settings=${dir}/us/settings.yaml`,
-    '--set-file',
-    `declaration=${dir}/us/atoll.config.js`,
-  ],
+  ...['--set-file', `settings=${dir}/us/settings.yaml`, '--set-file', `schema=${dir}/us/atoll.config.js`],
 ];
 
 describe('the Helm chart', () => {
@@ -276,8 +271,9 @@ describe('the Helm chart', () => {
     expect(services.map((one) => one.publishNotReadyAddresses)).toEqual([undefined, true]);
     for (const { selector } of services) expect(selector).toEqual(metadata.labels);
     expect(find('PodDisruptionBudget').spec.selector.matchLabels).toEqual(metadata.labels);
-    const settingsPage = await readFile(join(repositoryRoot, 'docs/reference/settings.md'), 'utf8');
-    for (const [name] of variables) if (name !== 'POD_IP') expect(settingsPage).toContain(`| \`${name}\` |`);
+    const settingsReference = await readFile(join(repositoryRoot, 'docs/reference/settings.md'), 'utf8');
+    for (const [name] of variables)
+      if (name !== 'POD_IP') expect(settingsReference).toContain(`| \`${name}\` |`);
   });
 
   it.for([
@@ -287,7 +283,7 @@ describe('the Helm chart', () => {
     ['deployment/us/settings.yaml', [], /use --set-file settings=/],
     ['{ region: us, signingKey: a }', [], /the secret signingKey would be in a ConfigMap/],
     ['{ region: us, kafkaSasl: { us: { password: a } } }', [], /a password of kafkaSasl/],
-  ] as const)('refuses the settings %s with %j', async ([settings, more, message], { deployment, skip }) => {
+  ] as const)('rejects the settings %s with %j', async ([settings, more, message], { deployment, skip }) => {
     await requiredProgram({ skip }, 'helm');
     await mkdir(join(deployment.dir, 'us'));
     await writeFile(join(deployment.dir, 'us', 'settings.yaml'), settings);

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
-import { buildProgram } from '@atoll/cli/program.js';
+import { buildCli } from '@atoll/cli/cli.js';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import type { CheckResult } from '@atoll/region/checks/check-deployment.js';
 import { readSettings } from '@atoll/region/config/read-settings.js';
@@ -32,7 +32,7 @@ beforeAll(async () => {
   const [authority, keys] = [await CertificateAuthority.create(), createRegionKeys(regions)];
   const grpc = { us: `127.0.0.1:${await freePort()}`, eu: `127.0.0.1:${await freePort()}` };
   const brokersOf = (region: Name) => stack.regions.find((one) => one.region === region)?.kafkaBrokers;
-  const system = `doctor-${randomBytes(4).toString('hex')}`;
+  const deployment = `doctor-${randomBytes(4).toString('hex')}`;
   for (const region of regions) {
     const database = await OwnDatabase.create(stack, region);
     databases.set(region, database);
@@ -41,7 +41,7 @@ beforeAll(async () => {
       await writeFile(join(folder, `${region}-${name}.pem`), text);
     const variables = keyEnvironment(region, keys);
     files.set(region, {
-      system,
+      deployment,
       region,
       shards: 2,
       postgresUrl: database.url,
@@ -50,7 +50,7 @@ beforeAll(async () => {
       http: '127.0.0.1:0',
       grpc: grpc[region],
       tls: { cert: `${region}-cert.pem`, key: `${region}-key.pem`, ca: `${region}-ca.pem` },
-      config: compiledModule('api/declaration.js'),
+      config: compiledModule('api/schema.js'),
       peerKeys: variables.ATOLL_PEER_KEYS,
       signingKey: variables.ATOLL_SIGNING_KEY,
       publicKeys: variables.ATOLL_PUBLIC_KEYS,
@@ -76,7 +76,7 @@ async function doctor(
 ): Promise<{ readonly code: number; readonly printed: string }> {
   let [code, printed] = [-1, ''];
   const print = (text: string): void => void (printed += text);
-  await buildProgram({
+  await buildCli({
     streams: { out: print, err: print },
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),

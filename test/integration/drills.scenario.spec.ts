@@ -20,7 +20,7 @@ import { compiledModule, repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
 import { startAtollOnSharedKafka } from './shared-kafka.js';
 
-/** The groups share the processor: one drill can take 150 s. */
+/** The groups share the CPU: one drill can take 150 s. */
 const millisMax = 600_000;
 const { stepSeconds, perSecond } = sized({
   short: { stepSeconds: 0.5, perSecond: 8 },
@@ -78,27 +78,27 @@ describe('with two regions', group, () => {
     },
   );
 
-  it('a restored region receives what it lacks, and not the whole log', inTurn, async () => {
+  it('a restored region receives what it is missing, and not the whole log', inTurn, async () => {
     const logged = sized({ short: 8_000, full: 100_000 });
-    const lacked = 1_000;
+    const missed = 1_000;
     const { config } = shopUnderLoad;
     // Not on the shared clusters: records of other tests count as missing, and the search would pass this short log.
     await using atoll = await startAtoll<typeof shop>({ config, regions: ['us', 'eu'] });
     const writeInBoth = async (events: number): Promise<void> => {
       for (const region of ['us', 'eu']) await fill(atoll, region, events / 2);
     };
-    await writeInBoth(logged - lacked);
+    await writeInBoth(logged - missed);
     await atoll.takeSnapshot('eu');
-    await writeInBoth(lacked);
+    await writeInBoth(missed);
     await atoll.restoreSnapshot('eu');
     // The process starts again, so its counters begin at 0.
     await atoll.join('eu');
     const metrics = await (await fetch(new URL('/metrics', atoll.adminRegions.eu))).text();
     const counts = [...metrics.matchAll(/^atoll_events_(?:received|redelivered)_total\S* (\d+)$/gm)];
     const received = counts.reduce((sum, [, count]) => sum + Number(count), 0);
-    console.info(`of ${logged} events, eu lacked ${lacked} and received ${received}`);
-    expect(received).toBeGreaterThanOrEqual(lacked);
-    expect(received).toBeLessThanOrEqual(5 * lacked);
+    console.info(`of ${logged} events, eu was missing ${missed} and received ${received}`);
+    expect(received).toBeGreaterThanOrEqual(missed);
+    expect(received).toBeLessThanOrEqual(5 * missed);
   });
 });
 
@@ -106,12 +106,12 @@ describe('with two regions', group, () => {
 const endlessDrill = `
 import { drill } from ${JSON.stringify(join(repositoryRoot, 'libs', 'testing', 'dist', 'index.js'))};
 export default drill('endless', {
-  config: ${JSON.stringify(compiledModule('api/declaration.js'))},
+  config: ${JSON.stringify(compiledModule('api/schema.js'))},
   regions: ['us'],
   perSecond: 1,
   stepSeconds: 0.2,
   load: (atoll) => atoll.session().cart.change('1', { field: 'views', op: 'increment', by: 1 }),
-  steps: { 'us is cut off': (atoll) => atoll.cutClients('us').then(() => new Promise(() => undefined)) },
+  steps: { 'us is unreachable': (atoll) => atoll.cutClients('us').then(() => new Promise(() => undefined)) },
   expect: {},
 });
 `;
@@ -128,7 +128,7 @@ it.concurrent(
     let firstPort = 0;
     for await (const line of createInterface({ input: child.stdout })) {
       firstPort = Number(/^regions: us=.*?:(\d+)$/.exec(line)?.[1] ?? firstPort);
-      if (line.endsWith('us is cut off')) break;
+      if (line.endsWith('us is unreachable')) break;
     }
     const stack = findStack(firstPort - 10);
     await vi.waitFor(

@@ -4,12 +4,12 @@ import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import type { Routes } from '@atoll/api/types.js';
 import { connectAtoll, newMutationId, type AtollClient } from '@atoll/client';
 import { contextOf } from '@atoll/client/internal';
-import { startBalancer, type Balancer } from '@atoll/devstack/regions/balancer.js';
+import { startLoadBalancer, type LoadBalancer } from '@atoll/devstack/regions/load-balancer.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { execute } from './own-database.js';
-import type declaration from './strong/declaration.js';
+import type schema from './strong/schema.js';
 import { until } from './until.js';
 
 const places = [0, 1, 2, 3];
@@ -18,27 +18,27 @@ const visit = { field: 'visits', op: 'increment', by: 1 } as const;
 const portOf = (address: string): number => Number(address.split(':').at(-1));
 
 let harness: FaultHarness;
-let balancer: Balancer;
-let atoll: AtollClient<typeof declaration>;
+let loadBalancer: LoadBalancer;
+let atoll: AtollClient<typeof schema>;
 beforeAll(async () => {
   harness = await openFaultHarness(inject('devStack'), {
     regions: ['us'],
     processes: { us: places.length },
-    declaration: compiledModule('integration/strong/declaration.js'),
+    schema: compiledModule('integration/strong/schema.js'),
   });
   const { readyHttp: http, readyGrpc: grpc } = harness.stack.region('us').ports;
   const processes = places
     .map((place) => harness.service('us', place))
     .map(({ httpUrl, grpcAddress }) => ({ http: portOf(httpUrl), grpc: portOf(grpcAddress) }));
-  balancer = await startBalancer({ processes, client: { http, grpc } });
-  await balancer.probe();
+  loadBalancer = await startLoadBalancer({ processes, client: { http, grpc } });
+  await loadBalancer.probe();
   // A busy machine must not pass for a process that hangs.
   const patience = { connectMillis: 10_000, timeoutMillis: 60_000 };
   atoll = connectAtoll({ regions: { us: `http://127.0.0.1:${http}` }, nearest: 'us', ...patience });
 });
 afterAll(async () => {
   atoll?.close();
-  await balancer?.close();
+  await loadBalancer?.close();
   await harness?.close();
 });
 

@@ -23,7 +23,7 @@ beforeAll(async () => {
   harness = await openFaultHarness(inject('devStack'), {
     regions: ['us'],
     processes: { us: 2 },
-    declaration: plain,
+    schema: plain,
   });
 });
 afterAll(() => harness?.close());
@@ -37,7 +37,7 @@ const tag = (op: string, element: number): FieldOperation => ({
 });
 const sql = (statement: string): Promise<readonly object[]> => execute(harness.databaseUrl('us'), statement);
 
-/** Each card is on board `number % boards`. Writes that fail, as while the processes divide the shards, are repeated. */
+/** Each card is on board `number % boards`. Writes that fail, as while the processes divide the shards, are retried. */
 async function createCards(): Promise<void> {
   const missing = new Set(Array.from({ length: cards }, (_, number) => number));
   await until(async () => {
@@ -76,7 +76,7 @@ function startWriter(client: RegionClient) {
         board !== 0 && step % 13 === 0
           ? client.remove(cardOf(number), options)
           : client.change(cardOf(number), { operations }, options);
-      // Writes fail while a process is down. The index has to be right whether they were stored or not.
+      // Writes fail while a process is down. The index has to be correct whether they were stored or not.
       await written.then(
         () => (acknowledged += 1),
         () => pause(20),
@@ -120,7 +120,7 @@ const differences = `
     (select count(*) from atoll.index_entry)::int - (select sum(1 + jsonb_array_length(tags)) from atoll_data.card)::int as extra
   from generate_series(0, ${boards - 1}) as key`;
 
-it('builds an index while two processes write, although one lacks the declaration and the other is killed', async () => {
+it('builds an index while two processes write, although one does not have the schema and the other is killed', async () => {
   await createCards();
   const holder = new pg.Client({ connectionString: harness.databaseUrl('us') });
   await holder.connect();
@@ -128,7 +128,7 @@ it('builds an index while two processes write, although one lacks the declaratio
   const goOn = (): Promise<unknown> => Promise.all(writers.map((writer) => writer.goOn()));
   try {
     await holder.query(`begin; select from atoll.entity where id = '${cardOf(lockedCard).id}' for update`);
-    await harness.restart('us', { declaration: [indexed, plain] });
+    await harness.restart('us', { schema: [indexed, plain] });
     await harness.ready('us');
     await until(async () => {
       expect(await isAnswered()).toBe(false);

@@ -28,7 +28,7 @@ const stateEverywhere = async (): Promise<readonly string[]> => [
 beforeAll(async () => {
   regions = await openFaultHarness(inject('devStack'), {
     regions: ['us', 'eu'],
-    declaration: compiledModule('api/declaration.js'),
+    schema: compiledModule('api/schema.js'),
   });
   us = regions.url('us');
   eu = regions.url('eu');
@@ -67,7 +67,7 @@ describe('an invalid request gets a typed error and changes nothing:', () => {
     if (path !== undefined) expect(problem.errors[0]?.path).toBe(path);
   });
 
-  it('a session token of another system', async () => {
+  it('a session token of another deployment', async () => {
     const { body } = await sendRequest(us, { method: 'GET', url: '/v1/entities/cart/bad' });
     const [cursors = '', mac = ''] = String(body.session).split('.');
     const region = JSON.parse(Buffer.from(cursors, 'base64url').toString()) as { region: string };

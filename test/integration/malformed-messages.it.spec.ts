@@ -23,7 +23,7 @@ let regions: FaultHarness;
 beforeAll(async () => {
   regions = await openFaultHarness(inject('devStack'), {
     regions: names,
-    declaration: compiledModule('integration/strong/declaration.js'),
+    schema: compiledModule('integration/strong/schema.js'),
   });
 });
 afterAll(() => regions?.close());

@@ -1,7 +1,7 @@
 import { expect, inject, it, vi, type TestContext } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { buildProgram } from '@atoll/cli/program.js';
-import { newMutationId, type RequestRefused } from '@atoll/client';
+import { buildCli } from '@atoll/cli/cli.js';
+import { newMutationId, type RequestRejected } from '@atoll/client';
 import {
   awaitConvergence,
   createRegionClient,
@@ -12,7 +12,7 @@ import {
   revokeEscrow,
 } from '@atoll/client/admin';
 import { hashToShard } from '@atoll/core/events/sharding.js';
-import { startBalancer } from '@atoll/devstack/regions/balancer.js';
+import { startLoadBalancer } from '@atoll/devstack/regions/load-balancer.js';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
 import { topicOf } from '@atoll/engine/ports/transport.js';
 import { freePort } from '../api/free-port.js';
@@ -21,7 +21,7 @@ import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness, type FaultHarnessOptions } from './faults/fault-harness.js';
 import { clusterOf } from './faults/topic-tools.js';
 import { execute, OwnDatabase } from './own-database.js';
-import { startSideStack, systems } from './side-stack.js';
+import { startSideStack, deployments } from './side-stack.js';
 import { until } from './until.js';
 
 const patient = { millisMax: 60_000 };
@@ -33,10 +33,10 @@ async function startRegions(
   context: TestContext,
   stack: StackDescriptor,
   regions: readonly string[],
-  declaration = 'api/declaration.js',
+  schema = 'api/schema.js',
   more: Partial<FaultHarnessOptions> = {},
 ) {
-  const suite = await openFaultHarness(stack, { regions, declaration: compiledModule(declaration), ...more });
+  const suite = await openFaultHarness(stack, { regions, schema: compiledModule(schema), ...more });
   context.onTestFinished(() => suite.close());
   const at = (region: string) => suite.client(region);
   const addView = (region: string) =>
@@ -62,13 +62,13 @@ async function startRegions(
   const atoll = async (...args: string[]) => {
     const result = { code: -1, out: '' };
     const write = (text: string): void => void (result.out += text);
-    const program = buildProgram({
+    const cli = buildCli({
       streams: { out: write, err: write },
       signalExitCode: () => undefined,
       onExit: (code) => (result.code = code),
     });
     const endpoints = regions.map((region) => `${region}=${suite.url(region)}`);
-    await program.parseAsync([...args, '--endpoint', ...endpoints], { from: 'user' });
+    await cli.parseAsync([...args, '--endpoint', ...endpoints], { from: 'user' });
     return result;
   };
   return { suite, atoll, at, addView, views, health, hasStopped, loseDatabase };
@@ -96,7 +96,7 @@ async function newStock(suite: FaultHarness, id: string) {
         expect((await client.read(stock)).value, client.region).toMatchObject({ units: { value: 7 } });
       await change('us', sale(7), newMutationId('us'));
       await expect(change('us', sale(1), newMutationId('us'))).rejects.toMatchObject({
-        code: 'insufficient_rights',
+        code: 'insufficient_escrow',
       });
     },
   };
@@ -105,7 +105,7 @@ async function newStock(suite: FaultHarness, id: string) {
 it.concurrent(
   'a region with an empty database stops, and after one command has its data again (INV-8)',
   async (context) => {
-    const [ca, uk] = systems[1];
+    const [ca, uk] = deployments[1];
     const stack = await startSideStack(context, [ca, uk]);
     const { suite, atoll, at, addView, views, health, loseDatabase } = await startRegions(context, stack, [
       ca,
@@ -132,15 +132,15 @@ it.concurrent(
     expect(out).toMatch(new RegExp(`^${uk} +${ca} +\\d+ +[1-9]`, 'm'));
     await expect(readView()).rejects.toThrow(`the data may be old: region ${ca} has`);
 
-    // From here on, the operator and uk reach the region through a balancer.
+    // From here on, the operator and uk reach the region through a load balancer.
     const { http, grpc, readyHttp, readyGrpc } = suite.stack.region(ca).ports;
     const admin = { http: await freePort(), grpc: await freePort() };
-    const balancer = await startBalancer({
+    const loadBalancer = await startLoadBalancer({
       processes: [{ http, grpc }],
       client: { http: readyHttp, grpc: readyGrpc },
       admin,
     });
-    context.onTestFinished(() => balancer.close());
+    context.onTestFinished(() => loadBalancer.close());
     await suite.stack.grpcTarget(ca, admin.grpc);
     await suite.stack.link(uk, ca).reset();
     const atPort = (port: number) => createRegionClient({ region: ca, url: `http://127.0.0.1:${port}` });
@@ -162,16 +162,16 @@ it.concurrent(
 );
 
 it.concurrent(
-  'a second system with the same keys and Kafka changes nothing in the first, and serves its backup under another name',
+  'a second deployment with the same keys and Kafka changes nothing in the first, and serves its backup under another name',
   async (context) => {
     const regions = ['de', 'fr'];
     const start = async (more: Partial<FaultHarnessOptions>) =>
       startRegions(context, await startSideStack(context, regions), regions, undefined, more);
-    const first = await start({ environment: { ATOLL_SYSTEM: 'production' } });
-    const second = await start({ keys: first.suite.keys, later: regions, members: ['de'] });
+    const first = await start({ environment: { ATOLL_DEPLOYMENT: 'production' } });
+    const second = await start({ keys: first.suite.keys, later: regions, configured: ['de'] });
     const withSameName = (cluster: string) => {
       const brokers = first.suite.stack.region(cluster).kafkaBrokersFrom(cluster).join();
-      return { environment: { ATOLL_SYSTEM: 'production', ATOLL_KAFKA: `de=${brokers}` } };
+      return { environment: { ATOLL_DEPLOYMENT: 'production', ATOLL_KAFKA: `de=${brokers}` } };
     };
 
     // The first de has written nothing to this cluster yet, so the second one starts.
@@ -182,7 +182,7 @@ it.concurrent(
       expect(await first.views('fr'), 'views in production').toBeUndefined();
       const { problems } = await readTopology(first.at('fr'));
       return problems.some(({ problem }) =>
-        problem.includes("no region of system 'production' has accepted"),
+        problem.includes("no region of deployment 'production' has accepted"),
       );
     };
     await until(isReported, { ...patient, pollMillis: 500 });
@@ -195,22 +195,22 @@ it.concurrent(
     await second.hasStopped('de');
     expect(await second.atoll('region', 'join', 'de', '--apply')).toEqual({
       code: 4,
-      out: expect.stringMatching(/gets new records of de~.*its own ATOLL_SYSTEM/),
+      out: expect.stringMatching(/gets new records of de~.*its own ATOLL_DEPLOYMENT/),
     });
 
     // The runbook backup-and-restore.
     await second.suite.replaceDatabase('de', first.suite.databaseUrl('de'));
-    // A process refuses a copy whose leases have not ended.
+    // A process rejects a clone whose leases have not ended.
     const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
     await until(async () => (await execute(second.suite.databaseUrl('de'), leases)).length === 0, patient);
-    const environment = { ATOLL_SYSTEM: 'backup-test', ATOLL_COPY_OF: 'production/de' };
+    const environment = { ATOLL_DEPLOYMENT: 'backup-test', ATOLL_CLONE_OF: 'production/de' };
     await second.suite.restart('de', { environment });
     await second.suite.ready('de');
     await second.addView('de');
     expect(await second.views('de')).toBe(3);
 
-    // A further region verifies the events of production, which it fetches from the copy.
-    await Promise.all(regions.map((one) => second.suite.restart(one, { environment, members: regions })));
+    // A further region verifies the events of production, which it fetches from the clone.
+    await Promise.all(regions.map((one) => second.suite.restart(one, { environment, configured: regions })));
     await second.hasStopped('fr');
     await joinRegion(second.at('fr'), { dryRun: false });
     await second.suite.ready('fr');
@@ -268,7 +268,7 @@ it.concurrent(
     }, patient.millisMax);
     expect(out).toContain('The removal of eu has not finished');
     expect(out).toContain('atoll region join eu --apply');
-    expect(out).not.toContain('cut off');
+    expect(out).not.toContain('partitioned');
     expect(await atoll('region', 'join', 'eu', '--apply')).toMatchObject({ code: 0 });
     await suite.ready('eu');
     await until(async () => (await atoll('status')).code === 0, patient);
@@ -296,11 +296,11 @@ it.concurrent(
     await until(async () => (await revoke()).found === 0, patient);
     // A client that had seen the write learns once that it is lost.
     for (const region of ['us', 'ap']) {
-      const refused = await at(region)
+      const rejected = await at(region)
         .read(cart, { session })
-        .catch((error: unknown) => error as RequestRefused);
-      expect(refused).toMatchObject({ code: 'session_lost_writes' });
-      const next = (refused as RequestRefused).problem.session;
+        .catch((error: unknown) => error as RequestRejected);
+      expect(rejected).toMatchObject({ code: 'session_lost_writes' });
+      const next = (rejected as RequestRejected).problem.session;
       expect((await at(region).read(cart, { session: next! })).value?.['views']).toBe(3);
     }
 
@@ -314,7 +314,7 @@ it.concurrent(
     for (const region of regions) await until(async () => (await views(region)) === 6, patient);
     await revoked.expectSevenLeft();
 
-    // Without a removal the escrow is not revoked, because the first copy of the sale returns from the Kafka of eu.
+    // Without a removal the escrow is not revoked, because the first attempt of the sale returns from the Kafka of eu.
     const kept = await newStock(suite, 'kept');
     await destroyEuAfter(kept.sellInEu);
     await kept.retryInAp();
@@ -346,7 +346,7 @@ it(
       context,
       stack,
       regions,
-      'histories/declaration.js',
+      'histories/schema.js',
     );
     const newDatabase = async (region: string): Promise<OwnDatabase> => {
       const database = await OwnDatabase.create(stack, region);

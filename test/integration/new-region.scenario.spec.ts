@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { expect, inject, it, type TestContext } from 'vitest';
-import { newMutationId, NoResponse, RequestRefused } from '@atoll/client';
+import { newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import { joinRegion, readTopology } from '@atoll/client/admin';
 import { Load } from '../histories/load.js';
 import { compiledModule } from '../paths.js';
@@ -9,41 +9,41 @@ import { sized } from '../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { addNoteClients, expectConsistentNotes } from './note-clients.js';
 import { execute, OwnDatabase } from './own-database.js';
-import { deleteEventsOf } from './retention/pass-days.js';
-import { startSideStack, systems } from './side-stack.js';
+import { compactEventsOf } from './retention/pass-days.js';
+import { startSideStack, deployments } from './side-stack.js';
 import { until } from './until.js';
 
-const declaration = compiledModule('histories/declaration.js');
+const schema = compiledModule('histories/schema.js');
 const millisMax = 300_000;
 /** The most that one request writes. */
 const pageSize = 500;
-/** The last entities of each page are read: a region that served too early would lack these. */
+/** The last entities of each page are read: a region that served too early would be missing these. */
 const idsPerRead = 25;
 /** Ids of the entities that exist before a region is added. Far more than the load writes during a slow join: 32 events per second. */
 const pages = Array.from({ length: sized({ short: 4, full: 20 }) }, (_, page) =>
   Array.from({ length: pageSize }, (_, index) => `${page * pageSize + index}`),
 );
 
-interface System {
+interface Deployment {
   readonly harness: FaultHarness;
   readonly load: Load;
 }
 
 interface Plan {
-  /** All regions that the system ever has. */
+  /** All regions that the deployment ever has. */
   readonly regions: readonly string[];
   /** Those that the settings name at first. */
-  readonly members: readonly string[];
+  readonly configured: readonly string[];
   readonly later: readonly string[];
   readonly processes?: Readonly<Record<string, number>>;
-  readonly declaration?: string;
+  readonly schema?: string;
   readonly beforeWrites?: (harness: FaultHarness) => Promise<void>;
 }
 
-/** Starts a new system, creates entities in all of its regions, and starts their clients. */
-async function startUnderLoad(context: TestContext, plan: Plan): Promise<System> {
+/** Starts a new deployment, creates entities in all of its regions, and starts their clients. */
+async function startUnderLoad(context: TestContext, plan: Plan): Promise<Deployment> {
   const stack = await startSideStack(context, plan.regions);
-  const harness = await openFaultHarness(stack, { declaration, ...plan });
+  const harness = await openFaultHarness(stack, { schema, ...plan });
   context.onTestFinished(() => harness.close());
   await plan.beforeWrites?.(harness);
   const clients = harness.clients.filter(({ region }) => !plan.later.includes(region));
@@ -66,28 +66,28 @@ async function startUnderLoad(context: TestContext, plan: Plan): Promise<System>
 }
 
 /** Restarts the regions one after another, with settings that also name the last region of the harness. */
-async function nameLastRegion({ harness }: System): Promise<void> {
+async function nameLastRegion({ harness }: Deployment): Promise<void> {
   for (const region of harness.regions.slice(0, -1)) {
-    await harness.restart(region, { members: harness.regions });
+    await harness.restart(region, { configured: harness.regions });
     await harness.ready(region);
   }
 }
 
 /**
- * Reads the existing entities in a new region from its first moment: it refuses until it has all of them. Then it gets clients.
+ * Reads the existing entities in a new region from its first moment: it rejects requests until it has all of them. Then it gets clients.
  *
- * @param copies a copy ends with a restart, which closes all connections
+ * @param bootstraps a bootstrap ends with a restart, which closes all connections
  */
-async function expectJoins({ harness, load }: System, region: string, copies = false): Promise<void> {
+async function expectJoins({ harness, load }: Deployment, region: string, bootstraps = false): Promise<void> {
   const client = harness.client(region);
-  let refused = 0;
+  let rejected = 0;
   const untilAnswered = async <T>(read: () => Promise<T>): Promise<T> => {
     for (;;) {
       try {
         return await read();
       } catch (error) {
-        if (error instanceof RequestRefused && error.retryable) refused += 1;
-        else if (copies && error instanceof NoResponse) await sleep(50);
+        if (error instanceof RequestRejected && error.retryable) rejected += 1;
+        else if (bootstraps && error instanceof NoResponse) await sleep(50);
         else throw error;
       }
     }
@@ -102,75 +102,75 @@ async function expectJoins({ harness, load }: System, region: string, copies = f
     return [one, ...entities].filter(({ value }) => value === null).map(({ id }) => id);
   };
   for (const ids of pages.toReversed()) expect(await readPage(ids), `not found in ${region}`).toEqual([]);
-  expect(refused, 'reads before it served').toBeGreaterThan(0);
+  expect(rejected, 'reads before it served').toBeGreaterThan(0);
   addNoteClients(load, client);
   await load.untilAllSucceed();
 }
 
 it.concurrent(
-  'a new system serves while one of three regions was never started, and further regions join under load',
+  'a new deployment serves while one of three regions was never started, and further regions join under load',
   async (context) => {
-    const [regions] = systems;
+    const [regions] = deployments;
     const [, , third, fourth] = regions;
-    const system = await startUnderLoad(context, {
+    const deployment = await startUnderLoad(context, {
       regions,
-      members: regions.slice(0, 3),
+      configured: regions.slice(0, 3),
       later: [third, fourth],
     });
-    await system.harness.restart(third);
-    await expectJoins(system, third);
-    await nameLastRegion(system);
-    await system.harness.restart(fourth, { members: regions });
-    await expectJoins(system, fourth);
-    await expectConsistentNotes(system.load);
+    await deployment.harness.restart(third);
+    await expectJoins(deployment, third);
+    await nameLastRegion(deployment);
+    await deployment.harness.restart(fourth, { configured: regions });
+    await expectJoins(deployment, fourth);
+    await expectConsistentNotes(deployment.load);
   },
   millisMax,
 );
 
 it.concurrent(
-  'a region that starts with a copy of the database of another one fetches only what the copy lacks',
+  'a region that starts with a clone of the database of another one fetches only what the clone is missing',
   async (context) => {
-    const regions = systems[1].slice(0, sized({ short: 3, full: 4 }));
-    const [members, copyOf, added] = [regions.slice(0, -1), regions[0]!, regions.at(-1)!];
-    const system = await startUnderLoad(context, { regions, members, later: [added] });
-    const { harness, load } = system;
+    const regions = deployments[1].slice(0, sized({ short: 3, full: 4 }));
+    const [configured, cloneOf, added] = [regions.slice(0, -1), regions[0]!, regions.at(-1)!];
+    const deployment = await startUnderLoad(context, { regions, configured, later: [added] });
+    const { harness, load } = deployment;
     const begun = new Date().toISOString();
-    await harness.replaceDatabase(added, harness.databaseUrl(copyOf));
-    await nameLastRegion(system);
-    // A region refuses a copy whose leases have not expired.
+    await harness.replaceDatabase(added, harness.databaseUrl(cloneOf));
+    await nameLastRegion(deployment);
+    // A region rejects a clone whose leases have not expired.
     const leases = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
     await until(async () => (await execute(harness.databaseUrl(added), leases)).length === 0);
-    await harness.restart(added, { members: regions, environment: { ATOLL_COPY_OF: copyOf } });
-    await expectJoins(system, added);
+    await harness.restart(added, { configured: regions, environment: { ATOLL_CLONE_OF: cloneOf } });
+    await expectJoins(deployment, added);
 
-    const [{ copied, lacked }] = (await execute(
+    const [{ copied, missed }] = (await execute(
       harness.databaseUrl(added),
       `select count(*) filter (where stored_at < '${begun}')::int as copied,
-         count(*) filter (where stored_at >= '${begun}')::int as lacked from atoll.event`,
-    )) as [{ readonly copied: number; readonly lacked: number }];
+         count(*) filter (where stored_at >= '${begun}')::int as missed from atoll.event`,
+    )) as [{ readonly copied: number; readonly missed: number }];
     const fetched = await harness.counter(added, 'events_fetched_total');
     expect(copied).toBeGreaterThanOrEqual(pages.length * pageSize);
-    expect(lacked).toBeGreaterThan(0);
+    expect(missed).toBeGreaterThan(0);
     // Each other region may send an event that is missing.
-    expect(fetched).toBeLessThanOrEqual(lacked * members.length);
+    expect(fetched).toBeLessThanOrEqual(missed * configured.length);
     expect(fetched).toBeLessThan(copied);
     await expectConsistentNotes(load);
   },
   millisMax,
 );
 
-/** Lets so many days pass that the regions delete the events of the existing entities. */
-async function deleteOldEvents({ harness }: System, regions: readonly string[]): Promise<void> {
+/** Lets so many days pass that the regions compact the events of the existing entities. */
+async function compactOldEvents({ harness }: Deployment, regions: readonly string[]): Promise<void> {
   const databases = regions.map((region) => harness.databaseUrl(region));
   const ofTallies = "select from atoll.entity where type = 'tally'";
   for (const url of databases)
     await until(async () => (await execute(url, ofTallies)).length === pages.length * pageSize);
-  await deleteEventsOf('tally', databases);
+  await compactEventsOf('tally', databases);
 }
 
-/** Restarts the source of a copy while its snapshot is open. Until then a lock keeps the copy from storing a table. */
+/** Restarts the source of a bootstrap while its snapshot is open. Until then a lock keeps the bootstrap from storing a table. */
 async function restartSourceDuring(
-  { harness }: System,
+  { harness }: Deployment,
   region: string,
   begin: () => Promise<unknown>,
 ): Promise<void> {
@@ -184,7 +184,7 @@ async function restartSourceDuring(
     await until(async () => (await execute(harness.databaseUrl(region), isBlocked)).length > 0);
     const [{ source }] = (await execute(
       harness.databaseUrl(region),
-      "select split_part(progress ->> 'source', '~', 1) as source from atoll.copy_progress",
+      "select split_part(progress ->> 'source', '~', 1) as source from atoll.bootstrap_progress",
     )) as [{ readonly source: string }];
     await harness.kill(source);
     await harness.start(source);
@@ -193,27 +193,27 @@ async function restartSourceDuring(
   }
 }
 
-const untilStopped = ({ harness }: System, region: string): Promise<void> =>
+const untilStopped = ({ harness }: Deployment, region: string): Promise<void> =>
   until(async () => (await readTopology(harness.client(region)).catch(() => undefined))?.state === 'stopped');
 
 // After the two above, because it uses the names of their regions.
 it(
-  'after events were deleted, a region is added, an old backup is refused, and a lost database is copied while its source restarts',
+  'after a compaction, a region is added, an old backup is rejected, and a lost database is bootstrapped while its source restarts',
   async (context) => {
-    const regions = systems[0].slice(0, 3);
-    const [first, lost, added] = systems[0];
-    const members = [first, lost];
+    const regions = deployments[0].slice(0, 3);
+    const [first, lost, added] = deployments[0];
+    const configured = [first, lost];
     const processes = Object.fromEntries(regions.map((region) => [region, sized({ short: 1, full: 2 })]));
     const backup = await OwnDatabase.create(inject('devStack'), lost);
     context.onTestFinished(() => backup.drop());
-    const system = await startUnderLoad(context, {
+    const deployment = await startUnderLoad(context, {
       regions,
-      members,
+      configured,
       later: [added],
       processes,
-      declaration: compiledModule('integration/retention/old-tallies.js'),
+      schema: compiledModule('integration/retention/old-tallies.js'),
       async beforeWrites(harness) {
-        // A database without events would be filled by a copy.
+        // A database without events would be filled by a bootstrap.
         const operations = [{ field: 'text', op: 'set', value: 'old' }];
         await harness
           .client(lost)
@@ -221,23 +221,23 @@ it(
         await backup.copyFrom(harness.databaseUrl(lost));
       },
     });
-    const { harness, load } = system;
-    await deleteOldEvents(system, members);
+    const { harness, load } = deployment;
+    await compactOldEvents(deployment, configured);
 
-    await nameLastRegion(system);
-    await harness.restart(added, { members: regions });
-    await expectJoins(system, added, true);
+    await nameLastRegion(deployment);
+    await harness.restart(added, { configured: regions });
+    await expectJoins(deployment, added, true);
 
     await harness.replaceDatabase(lost, backup.url);
     await harness.restart(lost);
-    await untilStopped(system, lost);
+    await untilStopped(deployment, lost);
     const join = () => joinRegion(harness.client(lost), { dryRun: false });
     await expect(join()).rejects.toThrow(/too old.*Start the region with an empty database/);
 
     await harness.replaceDatabase(lost);
     await harness.restart(lost);
-    await untilStopped(system, lost);
-    await restartSourceDuring(system, lost, join);
+    await untilStopped(deployment, lost);
+    await restartSourceDuring(deployment, lost, join);
     await harness.ready(lost);
     expect(harness.logLines().join()).toContain('the snapshot has ended');
     const { entities } = await harness.client(lost).readMany('tally', pages.at(-1)!.slice(-idsPerRead));

@@ -7,7 +7,7 @@ import { readField, type Load } from '../histories/load.js';
 import { sumOf } from './faults/fault-harness.js';
 import { until } from './until.js';
 
-/** Types of `test/histories/declaration.ts`. */
+/** Types of `test/histories/schema.ts`. */
 const notes = [
   { level: 'eventual', type: 'note' },
   { level: 'strong', type: 'strong_note' },

@@ -34,7 +34,7 @@ let clients: Readonly<Record<(typeof names)[number], RegionClient>>;
 beforeAll(async () => {
   regions = await openFaultHarness(inject('devStack'), {
     regions: names,
-    declaration: compiledModule('integration/operators-declaration.js'),
+    schema: compiledModule('integration/operators-schema.js'),
     environment: {
       ATOLL_TOKENS: JSON.stringify([
         { token: adminToken, role: 'admin', name: 'operator' },
@@ -155,7 +155,7 @@ describe.concurrent('the alert rules', () => {
       [`up{${labels}}`]: isHealthy ? '1x60' : '0x60',
       [`atoll_owned_shards{${labels}}`]: isHealthy ? '16x60' : '16x5',
       [`atoll_strong_shards{${labels},leader="none"}`]: gauge,
-      [`atoll_requests_refused_total{${labels},reason="commands"}`]: rare,
+      [`atoll_requests_rejected_total{${labels},reason="commands"}`]: rare,
       [`atoll_events_received_total{${link}}`]: '0+60x60',
       [`atoll_events_in_time_total{${link}}`]: isHealthy ? '0+60x60' : '0+50x60',
       [`atoll_staleness_millis_bucket{${link},le="2000"}`]: isHealthy ? '0+60x60' : '0x60',
@@ -166,7 +166,7 @@ describe.concurrent('the alert rules', () => {
       [`atoll_conflicts_total{${labels},type="cart",policy="lww"}`]: rare,
       [`atoll_acks_millis_count{${labels}}`]: '0+60x60',
       [`atoll_acks_incomplete_total{${labels}}`]: rare,
-      [`atoll_reads_refused_total{${labels},level="quorum",code="no_majority"}`]: rare,
+      [`atoll_reads_rejected_total{${labels},level="quorum",code="no_majority"}`]: rare,
       [`atoll_ready{${labels}}`]: isHealthy ? '1x60' : '0x60',
       [`atoll_deployment_problems{${labels},subject="Postgres",severity="error"}`]: gauge,
       [`atoll_isolated{${labels}}`]: gauge,
@@ -177,7 +177,7 @@ describe.concurrent('the alert rules', () => {
       [`atoll_writes_failing{${labels}}`]: gauge,
       [`atoll_blocked_streams{${link}}`]: gauge,
       [`atoll_unexpected_errors_total{${labels},during="command"}`]: rare,
-      [`atoll_records_refused_total{${labels},reason="forged"}`]: rare,
+      [`atoll_records_rejected_total{${labels},reason="forged"}`]: rare,
       ...(!isHealthy && {
         [`atoll_forks_total{${labels},actor="us.1"}`]: '1x60',
         [`atoll_policy_mismatch_total{${labels},type="cart",region="us"}`]: '1x60',
@@ -277,7 +277,7 @@ describe.concurrent('a drill on deployed regions', () => {
   });
 });
 
-/** Without the launcher of the repository, which would get the kill in place of the program. */
+/** Without the launcher of the repository, which would get the kill in place of the CLI. */
 function atoll(region: string, ...args: string[]) {
   const program = join(repositoryRoot, 'apps', 'cli', 'bin', 'atoll.js');
   const child = spawn(process.execPath, [program, ...args, '--endpoint', `${region}=${urls[region]}`], {

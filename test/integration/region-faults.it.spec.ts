@@ -12,7 +12,7 @@ import {
   revokeEscrow,
   type RegionClient,
 } from '@atoll/client/admin';
-import { tourDeclaration } from '@atoll/demo/programs.js';
+import { tourSchema } from '@atoll/demo/programs.js';
 import { repositoryRoot } from '../paths.js';
 import type {} from './global-setup.js';
 import { clusterOf } from './faults/topic-tools.js';
@@ -28,7 +28,7 @@ beforeAll(async () => {
   suite = await openFaultHarness(inject('devStack'), {
     regions,
     later: regions,
-    declaration: tourDeclaration,
+    schema: tourSchema,
   });
   const environment = { ATOLL_KAFKA_DRIVER: 'kafkajs' };
   await Promise.all(regions.map((region) => suite.restart(region, region === 'us' ? {} : { environment })));
@@ -59,7 +59,7 @@ async function readsWithKafkajs(region: string): Promise<boolean> {
   }
 }
 
-it('two regions on kafkajs and one on the default driver lose no write through a cut and a kill', async () => {
+it('two regions on kafkajs and one on the default driver lose no write through a partition and a kill', async () => {
   let sold = 0;
   const sellIn = async (...sellers: readonly string[]): Promise<void> => {
     await Promise.all(
@@ -76,7 +76,7 @@ it('two regions on kafkajs and one on the default driver lose no write through a
   };
   const fetched = (): Promise<readonly number[]> =>
     Promise.all(regions.map((region) => suite.counter(region, 'events_fetched_total')));
-  /** Regions also converge without Kafka, because they fetch from each other what they lack. */
+  /** Regions also converge without Kafka, because they fetch from each other what they do not have. */
   const expectKafkaCarriesAll = (): Promise<void> =>
     vi.waitFor(async () => {
       const before = await fetched();
@@ -129,7 +129,7 @@ it('is not ready while its database stores nothing, and names the error of Postg
   await change('ap', 'cart', { field: 'coupon', op: 'set', value: 'after' });
 });
 
-it('moves no units if the program has the addresses of two regions swapped', async () => {
+it('moves no units if the CLI has the addresses of two regions swapped', async () => {
   const stock = { type: 'stock', id: 'swapped' };
   // A single unit is not shared among the regions.
   const operations = [{ field: 'units', op: 'increment', by: 1 }];

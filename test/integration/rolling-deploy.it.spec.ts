@@ -17,7 +17,7 @@ let suite: FaultHarness;
 let writers: Writers;
 
 beforeAll(async () => {
-  suite = await openFaultHarness(inject('devStack'), { regions, declaration: release('first') });
+  suite = await openFaultHarness(inject('devStack'), { regions, schema: release('first') });
   writers = new Writers();
 }, 120_000);
 afterAll(async () => {
@@ -26,7 +26,7 @@ afterAll(async () => {
 });
 
 async function deploy(region: Region, name: string): Promise<void> {
-  await suite.restart(region, { declaration: release(name) });
+  await suite.restart(region, { schema: release(name) });
   await suite.ready(region);
 }
 
@@ -35,8 +35,8 @@ function write(region: Region, id: string, ...operations: FieldOperation[]): Pro
   return suite.client(region).change({ type: 'order', id }, { operations }, options);
 }
 
-/** Repeats a write until it is refused as expected. Which regions declare a field is known only after their next heartbeat. */
-async function expectRefusal(attempt: () => Promise<unknown>, expected: object): Promise<void> {
+/** Repeats a write until it is rejected as expected. Which regions declare a field is known only after their next heartbeat. */
+async function expectRejection(attempt: () => Promise<unknown>, expected: object): Promise<void> {
   await expect
     .poll(() => attempt().catch((error: unknown) => error), { timeout: millisMax })
     .toMatchObject(expected);
@@ -48,7 +48,7 @@ async function read(region: Region, id: string, type = 'order'): Promise<unknown
   return body.value;
 }
 
-/** Clients in every region that write one order each, all the time. After an error they repeat the same command elsewhere. */
+/** Clients in every region that write one order each, all the time. After an error they retry the same command elsewhere. */
 class Writers {
   readonly acknowledged: Record<Region, number> = { us: 0, eu: 0, ap: 0 };
   private stopping = false;
@@ -124,7 +124,7 @@ describe('while clients write in every region', () => {
       );
     await expectEverywhere('1', { state: 'packed', size: 'huge', tags: ['gift'] });
     await expectEverywhere('1', { weight: 3 }, 'parcel');
-    await expectRefusal(() => write('eu', '1', { field: 'tags', op: 'add', element: 'x' }), {
+    await expectRejection(() => write('eu', '1', { field: 'tags', op: 'add', element: 'x' }), {
       code: 'unknown_field',
       message: expect.stringContaining('The release in us does') as string,
     });
@@ -168,8 +168,8 @@ describe('while clients write in every region', () => {
     await expect(write('eu', '2', set('notes', 'x'))).rejects.toMatchObject({
       code: expect.stringMatching(/^(unknown|disputed)_field$/) as string,
     });
-    await expectRefusal(() => write('eu', '2', set('notes', 'x')), disputed);
-    await expectRefusal(() => write('us', '2', add('red')), disputed);
+    await expectRejection(() => write('eu', '2', set('notes', 'x')), disputed);
+    await expectRejection(() => write('us', '2', add('red')), disputed);
     await write('eu', '2', set('size', 'large'));
     await writers.goOn();
     await deploy('us', 'notes-as-text');

@@ -5,7 +5,7 @@ import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import type {} from './global-setup.js';
 import { OwnDatabase } from './own-database.js';
 
-/** A role that may log in, and has no other rights. */
+/** A role that may log in, and has no other privileges. */
 export interface TestRole {
   readonly name: string;
   /** URL of the database for this role. */
@@ -30,7 +30,7 @@ export class ScratchDatabase {
     const stack = inject('devStack');
     const created = new ScratchDatabase(await OwnDatabase.create(stack, stack.regions[0]?.region ?? ''));
     await created.superuser.connect();
-    // No process of a region runs with this database, so its SQL views would refuse readers.
+    // No process of a region runs with this database, so its SQL views would reject readers.
     await created.superuser.query(
       `alter database ${created.superuser.database} set atoll.max_staleness = 'any'`,
     );

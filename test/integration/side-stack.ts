@@ -2,15 +2,15 @@ import { inject, type TestContext } from 'vitest';
 import { startStack, type ExternalServers, type StackDescriptor } from '@atoll/devstack/stack.js';
 import type {} from './global-setup.js';
 
-/** Names for two systems that run at the same time. Kafka topics are named after regions, so the systems share none. */
-export const systems = [
+/** Names for two deployments that run at the same time. Kafka topics are named after regions, so the deployments share none. */
+export const deployments = [
   ['us', 'eu', 'ap', 'sa'],
   ['ca', 'uk', 'jp', 'br'],
 ] as const;
 
 /**
  * A stack with ports of its own, until the end of the test. The first three regions use the servers of the shared stack, and
- * further ones get their own. Its links do not carry the traffic to shared brokers, so they are not for cuts.
+ * further ones get their own. Its links do not carry the traffic to shared brokers, so they are not for partitions.
  *
  * @param ownPostgres a region that gets its own Postgres in any case
  */

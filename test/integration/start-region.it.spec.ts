@@ -30,7 +30,7 @@ beforeAll(async () => {
     ATOLL_KAFKA: `us=${stack.regions[0]?.kafkaBrokers.join(',')}`,
     ATOLL_HTTP: `127.0.0.1:${await freePort()}`,
     ATOLL_GRPC: `127.0.0.1:${await freePort()}`,
-    ATOLL_CONFIG: compiledModule('api/declaration.js'),
+    ATOLL_CONFIG: compiledModule('api/schema.js'),
     ...keyEnvironment('us', createRegionKeys(['us'])),
   });
 }, buildMillisMax);

@@ -20,7 +20,7 @@ let grpcEu: GrpcTestClient;
 beforeAll(async () => {
   regions = await openFaultHarness(inject('devStack'), {
     regions: ['us', 'eu'],
-    declaration: compiledModule('api/declaration.js'),
+    schema: compiledModule('api/schema.js'),
   });
   us = regions.url('us');
   eu = regions.url('eu');
@@ -114,7 +114,7 @@ describe('HTTP and gRPC return the same', () => {
     expect((await grpcUs.call('getWrite', { mutationId: 'retried' })).message).toMatchObject({
       ...write,
       state: expect.any(String),
-      copies: [{ dot: first.dot }],
+      attempts: [{ dot: first.dot }],
     });
     expect((await get(us, '/v1/entities/cart/r')).value.views).toBe(1);
   });
@@ -199,8 +199,8 @@ describe('HTTP and gRPC return the same', () => {
       operations: [{ field: 'value', op: 'set', value: 2 }],
     });
     const stream = grpcEu.stream('followChanges', { type: 'record', after: first.id });
-    const [notice] = await once(stream, 'data');
-    expect(notice).toMatchObject({ id: 'f-2', valueJson: '{"value":2}', cause: 'remote' });
+    const [notification] = await once(stream, 'data');
+    expect(notification).toMatchObject({ id: 'f-2', valueJson: '{"value":2}', cause: 'remote' });
     stream.on('error', () => undefined).cancel();
   });
 
@@ -220,7 +220,7 @@ describe('HTTP and gRPC return the same', () => {
     const topology = await get(us, '/v1/admin/topology');
     expect(topology).toMatchObject({
       region: 'us',
-      members: ['us', 'eu'],
+      regions: ['us', 'eu'],
       shards: 16,
       ready: true,
       isolated: false,

@@ -12,7 +12,7 @@ import { packEvents, unpackEvents } from '@atoll/core/events/event-pack.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import { addWinsMap, addWinsSet, counter, defineAtoll, entity, lastWriterWins, text } from '@atoll/schema';
 
-export const declaration = defineAtoll({
+export const schema = defineAtoll({
   entities: {
     cart: entity({ fields: { lines: addWinsMap(counter()) } }),
     document: entity({ fields: { body: lastWriterWins() } }),
@@ -94,7 +94,7 @@ export interface WrittenEntity {
 
 /** An entity that two regions have written in turn. The events of the second one were received. */
 export function writeEntity(content: Content, index: number): WrittenEntity {
-  const type = declaration.entityTypes.get(content.type) as EntityType;
+  const type = schema.entityTypes.get(content.type) as EntityType;
   const events: Event[] = [];
   let state = emptyEntity;
   for (let step = 0; step < content.changes; step += 1) {

@@ -31,14 +31,14 @@ import { UnappliedIndex } from '@atoll/engine/shard/unapplied-index.js';
 import { toStored } from '@atoll/engine/batch/create-events.js';
 import { messageBytesMax } from '@atoll/api/limits.js';
 import { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { contents, declaration, operationOf, receivedEvents, writeEntity, type Content } from './contents.js';
+import { contents, schema, operationOf, receivedEvents, writeEntity, type Content } from './contents.js';
 import { factorMax, realPerCounted, type Filled } from './measure.js';
 import type { LimitOfServers } from './servers.spec.js';
 
 const mebibyte = 2 ** 20;
 /** The memory of each holder grows in proportion to its content, so a small one shows the same as a large one. */
 const bytesMax = 3 * mebibyte;
-const types = declaration.entityTypes;
+const types = schema.entityTypes;
 const { 'small carts': carts, 'long texts': longTexts } = contents;
 
 type Cases = Readonly<Record<string, () => Filled>>;
@@ -93,7 +93,9 @@ function cacheOf(
 const allStable = (): Partial<CachedEntity> => ({ tail: [] });
 const withIndex = ({ entity, tail, state }: CachedEntity): Partial<CachedEntity> => {
   const type = types.get(entity.type) as EntityType;
-  return { index: new ReusableIndex(indexOfTail(type, { above: emptyVector, events: tail }, state.copies)) };
+  return {
+    index: new ReusableIndex(indexOfTail(type, { above: emptyVector, events: tail }, state.attempts)),
+  };
 };
 const withConflicts = ({ tail }: CachedEntity): Partial<CachedEntity> => ({
   tail: [],
@@ -292,7 +294,7 @@ describe('INV-15: the limits of a process', () => {
   };
 
   it.each([heapBytesMin / mebibyte, 512, 4096])(
-    'leave a fifth of a heap of %i MiB, and room for the program',
+    'leave a fifth of a heap of %i MiB, and room for the code',
     (heap) => {
       const limits = Object.entries(limitsFor({ heapBytes: heap * mebibyte, shards }));
       const shares = limits.filter(([name]) => name in memoryShares);

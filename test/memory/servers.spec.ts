@@ -5,7 +5,7 @@ import { requestMemoryBytes } from '@atoll/engine/ports/limits.js';
 import { atollLoaderOptions, atollProtoPaths } from '@atoll/region/grpc/grpc-server.js';
 import { apiServerStartMillisMax, MemoryApiServers } from '../api/memory-api-servers.js';
 import { messageStart } from '../api/raw-grpc-client.js';
-import { contents, declaration, operationOf, type Content } from './contents.js';
+import { contents, schema, operationOf, type Content } from './contents.js';
 import { factorMax, liveBytes } from './measure.js';
 import { sendFromThread, type Requests } from './remote-clients.js';
 
@@ -17,7 +17,7 @@ let servers: MemoryApiServers;
 let ports: Readonly<Record<Requests['protocol'], number>>;
 
 beforeAll(async () => {
-  servers = await MemoryApiServers.started([], { us: declaration, eu: declaration });
+  servers = await MemoryApiServers.started([], { us: schema, eu: schema });
   const { base, grpc } = await servers.listen('us');
   ports = { http: Number(new URL(base).port), grpc: Number(grpc.split(':')[1]) };
 }, apiServerStartMillisMax);
@@ -43,7 +43,7 @@ function grpcMessage(method: string, message: object): Uint8Array {
   return Buffer.concat([messageStart(bytes.length, 0), bytes]);
 }
 
-/** The type has no such field, so the changes are refused after they have waited, and nothing is stored. */
+/** The type has no such field, so the changes are rejected after they have waited, and nothing is stored. */
 function batches(protocol: Requests['protocol'], content: Content, count: number, size: number): Case {
   const bodies = times(count, (batch) => {
     const changes = times(size, (at) => {

@@ -6,7 +6,7 @@ import {
   type JoinState,
 } from '@atoll/core/lifecycle/join-state.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
-import { judgeSuccession } from '@atoll/core/lifecycle/successions.js';
+import { judgeReplacement } from '@atoll/core/lifecycle/replacement-records.js';
 import { skipInShortSize } from '../scenario-size.js';
 import { explore, follow } from './explore.js';
 import { JoinModel, joinRules, type JoinBounds, type JoinRules } from './join-model.js';
@@ -31,7 +31,7 @@ interface LeftOutRule {
   readonly rule: string;
   /** What replaces the functions of the product. */
   readonly without: Partial<JoinRules>;
-  /** The smallest system that needs the rule. */
+  /** The smallest model that needs the rule. */
   readonly bounds: JoinBounds;
   readonly violation: RegExp;
 }
@@ -51,7 +51,9 @@ const leftOutRules: readonly LeftOutRule[] = [
   },
   {
     rule: 'a region reads its Kafka before it accepts a new database',
-    without: { judgeSuccession: (shard, succession) => judgeSuccession(shard, succession, () => true) },
+    without: {
+      judgeReplacement: (shard, replacementRecord) => judgeReplacement(shard, replacementRecord, () => true),
+    },
     bounds: once,
     violation: dropped,
   },
@@ -63,7 +65,7 @@ const leftOutRules: readonly LeftOutRule[] = [
   },
   {
     rule: 'a region treats nothing more as stable while another one joins',
-    without: { countsForStability: ({ successions }, region) => !successions.has(region) },
+    without: { countsForStability: ({ replacementRecords }, region) => !replacementRecords.has(region) },
     bounds: once,
     violation: /has not seen all stable events/,
   },

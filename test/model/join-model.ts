@@ -18,17 +18,17 @@ import {
   isLost,
   takesFromKafka,
   type StoredShard,
-  type Succession,
+  type ReplacementRecord,
 } from '@atoll/core/lifecycle/shard-actors.js';
 import { reportShard, type ShardReport, type ShardReports } from '@atoll/core/lifecycle/shard-report.js';
 import {
-  acceptSuccession,
+  acceptReplacement,
   endEarlierStreams,
   isNewDatabase,
-  judgeSuccession,
+  judgeReplacement,
   learnFromReports,
   storeReportedEnds,
-} from '@atoll/core/lifecycle/successions.js';
+} from '@atoll/core/lifecycle/replacement-records.js';
 import { StabilityTracker } from '@atoll/core/sessions/stability.js';
 import type { Model, Step } from './explore.js';
 
@@ -43,7 +43,7 @@ type Sorted<T extends string> = readonly T[];
 
 interface Database extends StoredShard {
   readonly actor: Actor;
-  readonly claim: Succession;
+  readonly claim: ReplacementRecord;
   readonly stored: Sorted<Actor>;
   readonly joinState: JoinState;
   /** What `advanceJoin` has last asked for. */
@@ -76,12 +76,12 @@ export interface JoinBounds {
   readonly restores: readonly Exclude<Region, 'us'>[];
   /** The actors that may create an event. */
   readonly writers: readonly Actor[];
-  /** Nothing else happens between the two requests of a round. It keeps a large system within reach. */
+  /** Nothing else happens between the two requests of a round. It keeps a large model within reach. */
   readonly asksAtOnce?: boolean;
 }
 
 /** The functions of the product that a test replaces, to leave a rule out. The model calls the others directly. */
-export const joinRules = { advanceJoin, receives, judgeSuccession, takesFromKafka, countsForStability };
+export const joinRules = { advanceJoin, receives, judgeReplacement, takesFromKafka, countsForStability };
 
 export type JoinRules = typeof joinRules;
 
@@ -227,22 +227,24 @@ export class JoinModel implements Model<State> {
     };
   }
 
-  /** What `Successions.handle` does. */
+  /** What `ReplacementRecords.handle` does. */
   private respond(state: State, before: Database, asking: Database) {
     const { claim } = asking;
-    const verdict = this.rules.judgeSuccession(before, claim, () => this.hasReadKafka(state, before));
+    const verdict = this.rules.judgeReplacement(before, claim, () => this.hasReadKafka(state, before));
     const isAccepted = verdict === 'acceptable' || verdict === 'known';
     const joinState = isNewDatabase(before.actors, claim.actor)
       ? this.rules.advanceJoin(before.joinState, { kind: 'new-database-asked' }).state
       : before.joinState;
     let { actors } = before;
-    if (verdict === 'acceptable') actors = acceptSuccession(actors, claim);
+    if (verdict === 'acceptable') actors = acceptReplacement(actors, claim);
     if (isAccepted) actors = storeReportedEnds(actors, claim, asking.joinState.ends);
     const stored = vectorOf(before.stored);
     const report = reportShard(actors, { actor: before.actor, isAccepted, promised: noEpoch, stored });
-    // A region does not learn its own successions from others.
-    const successions = report.successions.filter(({ actor }) => regionOf(actor) !== regionOf(claim.actor));
-    return { database: { ...before, actors, joinState }, report: { ...report, successions } };
+    // A region does not learn its own replacement records from others.
+    const replacementRecords = report.replacementRecords.filter(
+      ({ actor }) => regionOf(actor) !== regionOf(claim.actor),
+    );
+    return { database: { ...before, actors, joinState }, report: { ...report, replacementRecords } };
   }
 
   /** The steps `fetch` and `apply` stop waiting. */
@@ -345,7 +347,12 @@ function keyOf(database: Database): string {
   const { actor, stored, actors, joinState, action, arrived } = database;
   const endsOf = (reports: ShardReports): string[] =>
     [...reports].map(([region, { lastSeqs }]) => `${region} ${sorted(lastSeqs)}`);
-  const parts = [actor, stored.join(), sorted(actors.lastSeqs), signaturesOf(actors.successions.values())];
+  const parts = [
+    actor,
+    stored.join(),
+    sorted(actors.lastSeqs),
+    signaturesOf(actors.replacementRecords.values()),
+  ];
   if (!serves(joinState)) parts.push(joinState.stage, sorted(joinState.ends));
   if (arrived.size > 0) parts.push(`${joinState.isOutdated}`, sorted([...arrived.values()].map(reportKey)));
   if (isWaiting(database))
@@ -358,12 +365,12 @@ function keyOf(database: Database): string {
   return parts.join('|');
 }
 
-function reportKey({ actor, isAccepted, stored, lastSeqs, successions }: ShardReport): string {
-  return [actor, isAccepted, sorted(stored), sorted(lastSeqs), signaturesOf(successions)].join(';');
+function reportKey({ actor, isAccepted, stored, lastSeqs, replacementRecords }: ShardReport): string {
+  return [actor, isAccepted, sorted(stored), sorted(lastSeqs), signaturesOf(replacementRecords)].join(';');
 }
 
-function signaturesOf(successions: Iterable<Succession>): string {
-  return sorted([...successions].map(({ signature }) => signature));
+function signaturesOf(replacementRecords: Iterable<ReplacementRecord>): string {
+  return sorted([...replacementRecords].map(({ signature }) => signature));
 }
 
 function sorted(items: Iterable<unknown>): string {
@@ -373,8 +380,9 @@ function sorted(items: Iterable<unknown>): string {
 /** The name of the actor stands for the signature of its claim. */
 function databaseOf(actor: Actor, replaces: readonly string[], stored: Sorted<Actor>): Database {
   const claim = { actor, replaces, signature: actor };
-  const successions = new Map([[regionOf(actor), claim]]);
-  const actors = replaces.length === 0 ? firstActors : { ...firstActors, isJoined: false, successions };
+  const replacementRecords = new Map([[regionOf(actor), claim]]);
+  const actors =
+    replaces.length === 0 ? firstActors : { ...firstActors, isJoined: false, replacementRecords };
   const joinState = initialJoinState(actors);
   return {
     actor,

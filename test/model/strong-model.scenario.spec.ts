@@ -32,8 +32,8 @@ describe('the protocol of strong shards', () => {
 
 describe('a change of the membership', () => {
   it.each([
-    ['to fewer members', shrinking],
-    ['to more members', growing],
+    ['to fewer voters', shrinking],
+    ['to more voters', growing],
   ])('%s loses no decided event, even if some regions do not know of it yet', (name, bounds) => {
     const fewer = { ...bounds, writes: 1, reads: false, later: { ...bounds.later!, epochs: 1 } };
     const model = new StrongModel(protocolRules, sized({ short: fewer, full: bounds }));

@@ -39,7 +39,7 @@ type Step = StepTo<State>;
 
 /**
  * The protocol of strong shards (PROTOCOL §8) as a state machine: three regions with their streams, promises and acks,
- * and one read. A message can be received at any time after it was sent, or never. So delay, loss and repetition need
+ * and one read. A message can be received at any time after it was sent, or never. So delay, loss and duplication need
  * no steps of their own.
  */
 export class StrongModel implements Model<State> {
@@ -154,7 +154,7 @@ export class StrongModel implements Model<State> {
     if (!takesPart(state, region)) return;
     const candidate = state.candidates[region];
     for (const counter of this.epochs) {
-      if (!membershipOf(this.known, epochOf(counter).membership)?.members.includes(regions[region])) continue;
+      if (!membershipOf(this.known, epochOf(counter).membership)?.voters.includes(regions[region])) continue;
       if (candidate && (counter < candidate.epoch || candidate.epoch > (state.promised[region] ?? 0))) {
         if (counter !== candidate.epoch) continue;
       }
@@ -165,7 +165,7 @@ export class StrongModel implements Model<State> {
         if (isNew && (voter !== region || counter <= (state.promised[region] ?? 0))) continue;
         const record = recordOf(state, voter);
         const given = this.rules.requestPromise(record, epochOf(counter), storedAt(state, voter));
-        if (given.kind === 'refused') continue;
+        if (given.kind === 'rejected') continue;
         const position = this.rules.positionOf(record.termStarts, storedAt(state, voter));
         const before = isNew ? all.map(() => undefined) : candidate.promises;
         const promisedOne: State = {
@@ -224,7 +224,7 @@ export class StrongModel implements Model<State> {
     return isSecond ? { ...step, violation: `epoch ${counter} has two leaders` } : step;
   }
 
-  /** A region numbers its events by its own database. If that lacks some of them, it uses a number again (INV-8). */
+  /** A region numbers its events by its own database. If that does not have some of them, it uses a number again (INV-8). */
   private createEvent(name: string, state: State, region: Region, entry: Entry): Step {
     const actor = actorOf(state, region);
     const seq = (state.stored[region]?.[actor] ?? 0) + 1;
@@ -344,7 +344,7 @@ export class StrongModel implements Model<State> {
     const position = this.rules.decidedPosition(
       termStart,
       acks,
-      this.rules.membersOf(this.known, termStart.epoch),
+      this.rules.votersIn(this.known, termStart.epoch),
     );
     if (!position || position.seq <= (state.decided[epoch] ?? 0)) return undefined;
     const log = logUpTo(state, position);
@@ -401,7 +401,7 @@ export class StrongModel implements Model<State> {
       ]),
     );
     const epoch = epochOf(read.epoch);
-    if (this.rules.isConfirmedByMajority(epoch, confirmations, this.rules.membersOf(this.known, epoch)))
+    if (this.rules.isConfirmedByMajority(epoch, confirmations, this.rules.votersIn(this.known, epoch)))
       steps.push(this.endRead(state, read));
   }
 

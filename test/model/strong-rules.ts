@@ -40,8 +40,8 @@ export const protocolRules = {
   isConfirmedByMajority,
   isServing,
   /** The regions whose acks and confirmations count in an epoch. */
-  membersOf: (known: Memberships, epoch: Epoch): readonly string[] =>
-    membershipOf(known, epoch.membership)?.members ?? [],
+  votersIn: (known: Memberships, epoch: Epoch): readonly string[] =>
+    membershipOf(known, epoch.membership)?.voters ?? [],
   positionOf,
   /** A candidate may have stored more since its own promise. */
   adoptedPosition: (adopted: Position, here: Position): Position => greatestPosition([adopted, here]),
@@ -98,19 +98,19 @@ function positionWithoutHistory(termStarts: TermStarts, stored: StoredSeq): Posi
   return greatestPosition(positions);
 }
 
-/** From three members to one. */
+/** From three voters to one. */
 export const shrinking: Bounds = {
   epochs: 2,
-  later: { epochs: 1, members: ['us'] },
+  later: { epochs: 1, voters: ['us'] },
   writes: 2,
   eventuals: 0,
   reads: true,
 };
-/** From one member to three. */
+/** From one voter to three. */
 export const growing: Bounds = {
   epochs: 1,
   first: ['us'],
-  later: { epochs: 2, members: regions },
+  later: { epochs: 2, voters: regions },
   writes: 2,
   eventuals: 0,
   reads: true,
@@ -216,8 +216,8 @@ export const wrongRules: readonly WrongRule[] = [
     'a candidate needs a majority of its own membership only',
     {
       electionResult: (promises, known, own) => {
-        const members = membershipOf(known, own)?.members ?? [];
-        const isChosen = isMajority(members, (region) => promises.has(region));
+        const voters = membershipOf(known, own)?.voters ?? [];
+        const isChosen = isMajority(voters, (region) => promises.has(region));
         return isChosen
           ? { kind: 'chosen', position: greatestPosition([...promises.values()]) }
           : { kind: 'waiting' };
@@ -229,7 +229,7 @@ export const wrongRules: readonly WrongRule[] = [
     'a candidate needs a majority of the previous membership only',
     {
       electionResult: (promises, known) => {
-        const isChosen = isMajority(known[0].members, (region) => promises.has(region));
+        const isChosen = isMajority(known[0].voters, (region) => promises.has(region));
         return isChosen
           ? { kind: 'chosen', position: greatestPosition([...promises.values()]) }
           : { kind: 'waiting' };
@@ -239,7 +239,7 @@ export const wrongRules: readonly WrongRule[] = [
   ),
   wrong(
     'a majority of the first membership decides events of the second',
-    { membersOf: (known) => known[0].members },
+    { votersIn: (known) => known[0].voters },
     { shortcut: ['us promises 6 to us', 'eu promises 6 to us'], bounds: growing },
   ),
   wrong(

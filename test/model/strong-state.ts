@@ -80,10 +80,10 @@ export interface State {
 export interface Bounds {
   /** Number of epochs in the first membership. */
   readonly epochs: number;
-  /** Members of the first membership. Default: all regions. */
+  /** Voters of the first membership. Default: all regions. */
   readonly first?: readonly string[];
   /** A second membership. It is decided from the start, but a candidate may not know it yet. */
-  readonly later?: { readonly epochs: number; readonly members: readonly string[] };
+  readonly later?: { readonly epochs: number; readonly voters: readonly string[] };
   readonly writes: number;
   readonly eventuals: number;
   readonly reads: boolean;
@@ -110,7 +110,7 @@ export function epochsIn({ epochs, later }: Bounds): readonly number[] {
 export function membershipsIn({ first = regions, later }: Bounds): Memberships {
   const known = firstMembership(first);
   if (!later) return known;
-  return [known[0], { number: 2, members: [...later.members].sort(), witnesses: [], stopped: [] }];
+  return [known[0], { number: 2, voters: [...later.voters].sort(), witnesses: [], stopped: [] }];
 }
 
 export function emptyState(bounds: Bounds): State {

@@ -10,7 +10,7 @@ import { descendants, identify, waitUntilGone } from '@atoll/devstack/processes/
 import { launchChromium, violations } from '../integration/console-browser.js';
 import { repositoryRoot } from '../paths.js';
 
-/** For anything that a page waits for, on a busy machine. */
+/** For anything that a tab waits for, on a busy machine. */
 const waitMillisMax = 100_000;
 const quota = 12;
 const team = { type: 'team', id: 'acme' };
@@ -88,9 +88,9 @@ async function expectCards(count: number): Promise<void> {
   }
 }
 
-function post(address: string, person: string, body = {}, key = randomUUID()): Promise<Response> {
+function post(address: string, user: string, body = {}, key = randomUUID()): Promise<Response> {
   const headers = {
-    authorization: `Bearer ${person}`,
+    authorization: `Bearer ${user}`,
     'content-type': 'application/json',
     'idempotency-key': key,
   };
@@ -107,7 +107,7 @@ async function openPage(context: TestContext, address: string): Promise<Page> {
   return page;
 }
 
-/** The board of one person. */
+/** The board of one user. */
 class Screen {
   constructor(readonly frame: Frame) {}
 
@@ -127,7 +127,7 @@ class Screen {
     await this.field('Description').pressSequentially(text);
   }
 
-  /** @returns false if the service refuses */
+  /** @returns false if the service rejects */
   async addCard(column: string, title: string): Promise<boolean> {
     const input = this.column(column).getByLabel('Add a card');
     await input.fill(title);
@@ -158,8 +158,8 @@ async function takePicture(page: Page, name: string): Promise<void> {
 }
 
 describe('the service of the board', () => {
-  it('refuses what would get around the sign-in, the team or the quota', async () => {
-    const refusalOf = async (type: string, id: string, operation?: object) => {
+  it('rejects what would get around the sign-in, the team or the quota', async () => {
+    const rejectionOf = async (type: string, id: string, operation?: object) => {
       const changes = [
         {
           key: `us.${randomUUID()}`,
@@ -167,21 +167,21 @@ describe('the service of the board', () => {
           operations: operation ? [operation] : [],
         },
       ];
-      const body = { person: 'bob', type, id, after: {}, changes };
+      const body = { user: 'bob', type, id, after: {}, changes };
       const result = (await (await post(`${services.us}/live/sync`, 'bob', body)).json()) as {
         readonly denied?: string;
-        readonly outcomes?: readonly { readonly refused?: string }[];
+        readonly outcomes?: readonly { readonly rejected?: string }[];
       };
-      return result.denied ?? result.outcomes?.[0]?.refused;
+      return result.denied ?? result.outcomes?.[0]?.rejected;
     };
     const title = { field: 'title', op: 'set', value: 'Free' };
     expect([
-      await refusalOf('card', 'other:1', title),
-      await refusalOf('card', 'acme:new', title),
-      await refusalOf('card', 'acme:1', { field: 'toggles', op: 'raise', value: 2 }),
-      await refusalOf('card', 'acme:1', { field: 'votes', op: 'add', element: 'ada' }),
-      await refusalOf('card', 'acme:1'),
-      await refusalOf('team', 'acme', { field: 'quota', op: 'set', value: 99 }),
+      await rejectionOf('card', 'other:1', title),
+      await rejectionOf('card', 'acme:new', title),
+      await rejectionOf('card', 'acme:1', { field: 'toggles', op: 'raise', value: 2 }),
+      await rejectionOf('card', 'acme:1', { field: 'votes', op: 'add', element: 'ada' }),
+      await rejectionOf('card', 'acme:1'),
+      await rejectionOf('team', 'acme', { field: 'quota', op: 'set', value: 99 }),
     ]).toEqual([
       'You may not see this.',
       'This card does not exist.',
@@ -203,7 +203,7 @@ describe('the service of the board', () => {
     await expectCards(6);
   });
 
-  it('counts a card once that both sides of a cut delete or restore', async () => {
+  it('counts a card once that both sides of a partition delete or restore', async () => {
     await quotaIsShared();
     await fetch(`${url}/cut`, { method: 'PUT' });
     for (const step of ['5/delete', '5/delete', '6/delete', '6/restore', '6/restore']) {
@@ -216,7 +216,7 @@ describe('the service of the board', () => {
     await expectCards(6);
   });
 
-  it('does not delete a restored card when an earlier delete is repeated', async () => {
+  it('does not delete a restored card when an earlier delete is retried', async () => {
     const [card, key] = [`${services.us}/cards/acme:2`, randomUUID()];
     for (let attempt = 0; attempt < 2; attempt += 1)
       expect((await post(`${card}/delete`, 'ada', {}, key)).status).toBe(201);
@@ -228,7 +228,7 @@ describe('the service of the board', () => {
 });
 
 describe('the board', () => {
-  it('works by keyboard and offline, explains refusals, and restores and erases cards', async (context) => {
+  it('works by keyboard and offline, explains rejections, and restores and erases cards', async (context) => {
     const page = await openPage(context, services.eu);
     const screen = new Screen(page.mainFrame());
     const press = async (...keys: readonly string[]) => {
@@ -276,7 +276,7 @@ describe('the board', () => {
       'Three customers have asked this week.\nSend them a link.',
     );
 
-    // The page has to repeat such a request: the service may have done a part of it.
+    // The browser has to retry such a request: the service may have done a part of it.
     const overloaded = { status: 429, json: { code: 'overloaded', retryable: true } };
     await page.route('**/delete', (route) => route.fulfill(overloaded), { times: 1 });
     for (const title of [invoice, exporting]) {
@@ -311,7 +311,7 @@ describe('the board', () => {
       expect((await region.read({ type: 'card', id: 'acme:6' })).value).toBeNull();
   });
 
-  it('is equal for two people in two regions after they have worked through a cut', async (context) => {
+  it('is equal for two users in two regions after they have worked through a partition', async (context) => {
     const page = await openPage(context, url);
     const [ada, bob] = [new Screen(page.frame('us')!), new Screen(page.frame('eu')!)];
     const both = [ada, bob];
@@ -380,7 +380,7 @@ describe('the board', () => {
     await bob.button('urgent').click();
     expect(await ada.titlesIn('Doing')).toContain(notes);
     expect(await ada.field('Description').textContent()).toBe(before + work[0]!.text);
-    await takePicture(page, 'board-cut.png');
+    await takePicture(page, 'board-partition.png');
 
     await page.getByRole('switch').uncheck();
     for (const screen of both) await screen.says('Saved');

@@ -34,7 +34,7 @@ describe('the bundle of a region', () => {
       ATOLL_KAFKA: 'us=127.0.0.1:1',
       ATOLL_HTTP: '127.0.0.1:0',
       ATOLL_GRPC: '127.0.0.1:1',
-      ATOLL_CONFIG: compiledModule('api/declaration.js'),
+      ATOLL_CONFIG: compiledModule('api/schema.js'),
       ...keyEnvironment('us', createRegionKeys(['us'])),
     };
     const region = spawn(process.execPath, [regionProgram], { env });
@@ -73,7 +73,7 @@ describe('the bundle of a region', () => {
   });
 });
 
-describe('the bundle of a page', () => {
+describe('the bundle of a browser client', () => {
   /** Bundles everything that the package exports under this name, as the build of an application does. */
   async function bundleOf(name: string) {
     const bundler = await rolldown({

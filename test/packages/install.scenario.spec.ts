@@ -13,7 +13,7 @@ import { TutorialReader } from './tutorial-reader.js';
 /** Installs run on a busy machine and may fetch packages. */
 const installMillisMax = 600_000;
 
-/** For anything that a page waits for, on a busy machine. */
+/** For anything that a tab waits for, on a busy machine. */
 const pageMillisMax = 100_000;
 
 const installOptions = ['--no-audit', '--no-fund', '--loglevel=error'];
@@ -55,7 +55,7 @@ async function project(
   return folder;
 }
 
-const declaration = `
+const schema = `
 import { defineAtoll } from '@atoll/schema';
 import { cart } from './cart.js';
 
@@ -71,20 +71,20 @@ export const cart = entity({ fields: { lines: addWinsMap(counter()), coupon: las
 
 const typedClient = `
 import type { EntityOperation } from '@atoll/schema';
-import declaration from './atoll.config.js';
+import schema from './atoll.config.js';
 
-type Cart = typeof declaration.entities.cart;
+type Cart = typeof schema.entities.cart;
 export const add: EntityOperation<Cart> = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 2 } };
 // @ts-expect-error a coupon is text
 export const wrong: EntityOperation<Cart> = { field: 'coupon', op: 'set', value: 3 };
 `;
 
-const typedPage = `
+const typedBrowserClient = `
 import { connectLive } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
-import type declaration from './atoll.config.js';
+import type schema from './atoll.config.js';
 
-const cart = connectLive<typeof declaration>({ url: '/live', person: 'ann' }).cart('42');
+const cart = connectLive<typeof schema>({ url: '/live', user: 'ann' }).cart('42');
 export const tea: number | undefined = cart.current().value?.lines.tea;
 // @ts-expect-error a coupon is text
 cart.change({ field: 'coupon', op: 'set', value: 3 });
@@ -94,9 +94,9 @@ liveText(cart, 'coupon');
 
 const clientOfOtherFolder = `
 import type { TestAtoll } from '@atoll/testing';
-import type declaration from '../service/atoll.config.js';
+import type schema from '../service/atoll.config.js';
 
-export const teaIn = async (atoll: TestAtoll<typeof declaration>): Promise<number | undefined> =>
+export const teaIn = async (atoll: TestAtoll<typeof schema>): Promise<number | undefined> =>
   (await atoll.in.us.cart.read('42')).value?.lines.tea;
 `;
 
@@ -118,7 +118,7 @@ beforeAll(async () => {
   tarballs = await packAll();
   const ours = ['schema', 'client', 'api', 'core'].map((name) => tarballs.get(`@atoll/${name}`) ?? name);
   service = await project('service', ours, ['zod', 'typescript', '@types/node']);
-  await writeFile(join(service, 'atoll.config.ts'), declaration);
+  await writeFile(join(service, 'atoll.config.ts'), schema);
   await writeFile(join(service, 'cart.ts'), cart);
 }, installMillisMax);
 
@@ -140,7 +140,7 @@ function withRegions<T>(work: () => Promise<T>): Promise<T> {
 }
 
 /** What step 8 of the tutorial tells the reader to do, and to see. */
-async function useBoardThroughCut(reader: TutorialReader, browser: Browser): Promise<void> {
+async function useBoardDuringPartition(reader: TutorialReader, browser: Browser): Promise<void> {
   const [us, eu] = await Promise.all([browser.newPage(), browser.newPage()]);
   const cardIn = (page: Page, column: string) => page.locator(`#${column} li`, { hasText: 'Buy tea' });
   const shows = (page: Page, column: string, votes: number, state: string) =>
@@ -155,7 +155,7 @@ async function useBoardThroughCut(reader: TutorialReader, browser: Browser): Pro
   await shows(eu, 'todo', 0, 'fresh');
 
   await reader.followUpTo('link heal');
-  // The page replaces its buttons with each change. A click of the mouse is lost if that happens between press and release.
+  // The browser client replaces its buttons with each change. A click of the mouse is lost if that happens between press and release.
   for (const page of [us, eu]) await cardIn(page, 'todo').getByText('Votes').dispatchEvent('click');
   await cardIn(eu, 'todo').getByText('Move').dispatchEvent('click');
   await Promise.all([shows(us, 'todo', 1, 'syncing'), shows(eu, 'doing', 1, 'syncing')]);
@@ -168,9 +168,9 @@ describe.concurrent(
   'the published packages, installed outside the repository',
   { timeout: installMillisMax },
   () => {
-    it('compile a declaration and what is typed by it', async () => {
+    it('compile a schema and what is typed by it', async () => {
       await writeFile(join(service, 'client.ts'), typedClient);
-      await writeFile(join(service, 'page.ts'), typedPage);
+      await writeFile(join(service, 'browser.ts'), typedBrowserClient);
       await writeFile(join(service, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
       await run(programOf(service, 'tsc'), ['-p', '.'], service);
     });
@@ -182,7 +182,7 @@ describe.concurrent(
       await mkdir(board);
       await symlink(repositoryRoot, join(scratch, 'atoll'));
       const reader = new TutorialReader({
-        page: readText('docs/start.md'),
+        tutorial: readText('docs/start.md'),
         folder: board,
         expect: context.expect,
       });
@@ -192,12 +192,12 @@ describe.concurrent(
       await withRegions(async () => {
         await reader.followUpTo('link heal');
         await reader.followUpTo('link cut');
-        await useBoardThroughCut(reader, browser);
+        await useBoardDuringPartition(reader, browser);
         await Promise.all([browser.close(), reader.interrupt('service.js')]);
         await reader.followToEnd();
       });
 
-      // A declaration in another folder has another copy of the schema package.
+      // A schema in another folder has another copy of the schema package.
       const other = join(service, 'atoll.config.ts');
       await run(programOf(board, 'atoll'), ['build', other, '--out', 'other.js'], board);
       await writeFile(join(board, 'other-client.ts'), clientOfOtherFolder);

@@ -43,8 +43,8 @@ export class TutorialReader {
   /** That of the test, which runs beside others. */
   private readonly expect: ExpectStatic;
 
-  constructor({ page, folder, expect }: { page: string; folder: string; expect: ExpectStatic }) {
-    this.blocks = [...codeBlocksOf(page)];
+  constructor({ tutorial, folder, expect }: { tutorial: string; folder: string; expect: ExpectStatic }) {
+    this.blocks = [...codeBlocksOf(tutorial)];
     this.folder = folder;
     this.expect = expect;
   }

@@ -91,7 +91,7 @@ export function counterByDefinition(
   return { value, reserved, escrow };
 }
 
-/** Removes the commands whose canonical copy is of a holder, and concurrent with a revocation of its escrow. */
+/** Removes the commands whose canonical attempt is of a holder, and concurrent with a revocation of its escrow. */
 function withoutDiscarded(commands: readonly DefinedCommand[], field: string): readonly DefinedCommand[] {
   const revocations = commands.flatMap((command) =>
     command.canonical.changes.flatMap((one) => {

@@ -12,7 +12,7 @@ import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import { StabilityTracker, type StabilityReport } from '@atoll/core/sessions/stability.js';
-import { copiesAmong, sampleEntity } from './entity-histories.js';
+import { attemptsAmong, sampleEntity } from './entity-histories.js';
 
 /** The field of the bounded counter in generated histories. */
 export const counterField = 'units';
@@ -365,7 +365,7 @@ class HistoryRun {
   }
 
   #apply(region: Region, event: Event): void {
-    const applied = applyEvent(this.type, region.state, event, copiesAmong(region.log, event));
+    const applied = applyEvent(this.type, region.state, event, attemptsAmong(region.log, event));
     region.log.push(event);
     region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(this.type, region.log);
     region.tracker.advance(region.state.seen);

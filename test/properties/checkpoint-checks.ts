@@ -12,7 +12,7 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import {
-  advanceCheckpointOrBase,
+  advanceCheckpointOrBaseSnapshot,
   canRebuildFrom,
   decodeCheckpoint,
   emptyCheckpoint,
@@ -32,7 +32,7 @@ export interface CheckpointCounts {
   /** Rebuilds from a checkpoint with at least one later event. */
   partial: number;
   /** Checkpoints with retried commands. */
-  copies: number;
+  attempts: number;
   /** Rebuilds with events that are concurrent with those of the checkpoint. */
   concurrent: number;
   /** Checkpoints that were made for events which had arrived and were not applied yet. */
@@ -42,7 +42,7 @@ export interface CheckpointCounts {
 export const noCheckpointCounts = (): CheckpointCounts => ({
   checkpoints: 0,
   partial: 0,
-  copies: 0,
+  attempts: 0,
   concurrent: 0,
   prepared: 0,
 });
@@ -66,7 +66,7 @@ export function checkCheckpoints(
     const later = above(log, checkpoint.state.seen);
     expectSame(rebuildFromLog(type, later, checkpoint.state), stateOf(log));
     if (checkpoint.state.events > 0 && later.length > 0) counts.partial += 1;
-    if (checkpoint.state.copies.size > 0) counts.copies += 1;
+    if (checkpoint.state.attempts.size > 0) counts.attempts += 1;
     if (later.some(({ context }) => !covers(context, checkpoint.state.seen))) counts.concurrent += 1;
   };
   for (let applied = 1; applied <= order.length; applied += 1) {
@@ -110,9 +110,9 @@ export function advanced(
   type: EntityType,
   log: readonly Event[],
   { from, pageSize, ...target }: CheckpointTarget & { readonly from: Checkpoint; readonly pageSize: number },
-  base = from,
+  baseSnapshot = from,
 ): Checkpoint {
-  const steps = advanceCheckpointOrBase(type, { checkpoint: from, base }, target, pageSize);
+  const steps = advanceCheckpointOrBaseSnapshot(type, { checkpoint: from, baseSnapshot }, target, pageSize);
   for (let step = steps.next(); ;) {
     if (step.done) return step.value;
     const { above: start, limit } = step.value;

@@ -11,36 +11,38 @@ import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 
-/** The events of one command. The canonical copy names it; the changes and the time of the latest copy count. */
+/** The events of one command. The canonical attempt names it; the changes and the time of the latest attempt count. */
 export interface DefinedCommand {
   readonly canonical: Event;
   readonly latest: Event;
-  readonly copies: readonly Event[];
+  readonly attempts: readonly Event[];
 }
 
 /** Groups events by command and chooses the canonical event of each. */
 export function commandsByDefinition(events: readonly Event[]): readonly DefinedCommand[] {
   // Two events with one name are of the same command unless one has seen the other: then the name was used again.
-  const isCopy = (a: Event, b: Event): boolean =>
+  const isSameCommand = (a: Event, b: Event): boolean =>
     nameOf(a) === nameOf(b) && !includes(a.context, b.dot) && !includes(b.context, a.dot);
-  const firsts = events.filter((event, at) => !events.slice(0, at).some((earlier) => isCopy(earlier, event)));
+  const firsts = events.filter(
+    (event, at) => !events.slice(0, at).some((earlier) => isSameCommand(earlier, event)),
+  );
   return firsts.map((first): DefinedCommand => {
-    const copies = events.filter((event) => event === first || isCopy(first, event));
-    const [canonical] = copies.toSorted(
+    const attempts = events.filter((event) => event === first || isSameCommand(first, event));
+    const [canonical] = attempts.toSorted(
       (a, b) =>
         Number(isOutsideOriginRegion(a)) - Number(isOutsideOriginRegion(b)) || compareDots(a.dot, b.dot),
     );
-    const [latest] = copies.toSorted((a, b) => compareTimes(b.time, a.time));
-    return { canonical: canonical as Event, latest: latest as Event, copies };
+    const [latest] = attempts.toSorted((a, b) => compareTimes(b.time, a.time));
+    return { canonical: canonical as Event, latest: latest as Event, attempts };
   });
 }
 
-/** True if one of the copies of y had one of the copies of x in its context. */
+/** True if one of the attempts of y had one of the attempts of x in its context. */
 export function hadSeen(y: DefinedCommand, x: DefinedCommand): boolean {
-  return x !== y && y.copies.some(({ context }) => includesCommand(context, x));
+  return x !== y && y.attempts.some(({ context }) => includesCommand(context, x));
 }
 
-/** True if the latest copy of y has a greater timestamp than every copy of x. */
+/** True if the latest attempt of y has a greater timestamp than every attempt of x. */
 function isLater(y: DefinedCommand, x: DefinedCommand): boolean {
   return compareTimes(y.latest.time, x.latest.time) > 0;
 }
@@ -71,7 +73,7 @@ export function hadSeenThrough(
 
 /** True if two commands had seen each other. */
 export function hasCycle(events: readonly Event[]): boolean {
-  const retried = commandsByDefinition(events).filter(({ copies }) => copies.length > 1);
+  const retried = commandsByDefinition(events).filter(({ attempts }) => attempts.length > 1);
   return retried.some((x) => retried.some((y) => hadSeen(x, y) && hadSeen(y, x)));
 }
 
@@ -85,14 +87,14 @@ function isOutsideOriginRegion(event: Event): boolean {
   return rest === undefined || originRegion !== regionOf(event.dot.actor);
 }
 
-/** A version vector that includes any copy of a command includes the command. */
+/** A version vector that includes any attempt of a command includes the command. */
 export function includesCommand(vector: VersionVector, command: DefinedCommand): boolean {
-  return command.copies.some(({ dot }) => includes(vector, dot));
+  return command.attempts.some(({ dot }) => includes(vector, dot));
 }
 
-/** For conflicts, x happened before y if the context of each copy of y includes x. */
+/** For conflicts, x happened before y if the context of each attempt of y includes x. */
 export function happenedBefore(x: DefinedCommand, y: DefinedCommand): boolean {
-  return y.copies.every(({ context }) => includesCommand(context, x));
+  return y.attempts.every(({ context }) => includesCommand(context, x));
 }
 
 export function concurrent(x: DefinedCommand, y: DefinedCommand): boolean {
@@ -126,11 +128,11 @@ export function replaces(
   return cameAfterAmong(commands, write.command, other.command);
 }
 
-/** True if one of the copies of the write had observed the other change, or both are of one command. */
+/** True if one of the attempts of the write had observed the other change, or both are of one command. */
 export function observed({ command }: DefinedChange, other: DefinedChange): boolean {
   return (
     command === other.command ||
-    command.copies.some((copy) => includesCommand(copy.observed ?? copy.context, other.command))
+    command.attempts.some((attempt) => includesCommand(attempt.observed ?? attempt.context, other.command))
   );
 }
 
@@ -316,13 +318,13 @@ function unreadByDefinition(
   { f, commands, events }: WriteOfHistory,
 ): readonly DefinedCommand[] {
   if (type.fields.get(field)?.policy.replacesObserved !== true || !f.canonical.observed) return [];
-  const write = { ...f, latest: f.canonical, copies: [f.canonical] };
+  const write = { ...f, latest: f.canonical, attempts: [f.canonical] };
   const known = commandsByDefinition(events.filter(({ dot }) => includes(f.canonical.context, dot)));
   const unread = known.filter((value) =>
     isLiveUnobserved(type, field, { write, value, commands: [...known, write] }),
   );
   return earliestOfEachActor(unread).flatMap(({ canonical }) =>
-    commands.filter(({ copies }) => copies.some(({ dot }) => sameDot(dot, canonical.dot))),
+    commands.filter(({ attempts }) => attempts.some(({ dot }) => sameDot(dot, canonical.dot))),
   );
 }
 
@@ -347,8 +349,8 @@ function resolverByDefinition(
         compareDots(a.canonical.dot, b.canonical.dot),
     );
   const later = commands.filter((write) =>
-    write.copies.some((copy) =>
-      sides.every((side) => side === write || includesCommand(copy.observed ?? copy.context, side)),
+    write.attempts.some((attempt) =>
+      sides.every((side) => side === write || includesCommand(attempt.observed ?? attempt.context, side)),
     ),
   );
   const [one, other] = sides;
@@ -424,7 +426,7 @@ function isLiveUnobserved(type: EntityType, field: string, { write, value, comma
   if (policy === undefined || !policy.replacesObserved || write === value) return false;
   const { context } = write.canonical;
   const observedBy = (observer: DefinedCommand, other: DefinedCommand): boolean =>
-    observer.copies.some((copy) => includesCommand(copy.observed ?? copy.context, other));
+    observer.attempts.some((attempt) => includesCommand(attempt.observed ?? attempt.context, other));
   if (!includesCommand(context, value) || observedBy(write, value)) return false;
   const known = commands.filter((command) => command !== write && command !== value);
   if (!hasEffect(type, value, known)) return false;

@@ -175,7 +175,7 @@ interface Command {
  * Runs the steps in regions that decide commands and apply events with the code of the service.
  *
  * @returns all events in the order of their creation, which is one of many causal orders. Rejected commands, and retries
- *   in a region that has a copy already, create none.
+ *   in a region that has an attempt already, create none.
  */
 export function playHistory(type: EntityType, steps: readonly HistoryStep[]): readonly Event[] {
   const regions = actors.map(newRegion);
@@ -188,8 +188,8 @@ export function playHistory(type: EntityType, steps: readonly HistoryStep[]): re
     else if (step.kind === 'reorder') events.push(...reorder(type, regions, step, commands));
     else {
       const region = pick(regions, step.region);
-      const isRepeated = step.kind === 'retry' || step.kind === 'reuse';
-      const command = isRepeated
+      const isRetry = step.kind === 'retry' || step.kind === 'reuse';
+      const command = isRetry
         ? commands[step.command % Math.max(1, commands.length)]
         : newCommand(step, commands);
       const isReuse = step.kind === 'reuse' && command?.mutation.startsWith('key-') === true;
@@ -255,7 +255,7 @@ function createEvent(
   const time = { ...clock, actor: region.actor };
   const stamp = { dot, time, context, ...observed };
   const { kind, operations } = command;
-  // A region would refuse most splices with an old version. Policies must merge such events anyway.
+  // A region would reject most splices with an old version. Policies must merge such events anyway.
   const basis = JSON.stringify(operations).includes('"op":"splice"') ? { dot, time, context } : stamp;
   const decided = decideChange(type, state, { kind, operations, hasObserved: read !== undefined }, basis);
   if (decided.kind === 'rejected') return undefined;
@@ -288,14 +288,14 @@ function receive(type: EntityType, from: Region, to: Region, count: number): voi
 }
 
 function apply(type: EntityType, region: Region, event: Event): void {
-  const applied = region.state && applyEvent(type, region.state, event, copiesAmong(region.log, event));
+  const applied = region.state && applyEvent(type, region.state, event, attemptsAmong(region.log, event));
   region.log.push(event);
   region.state = applied?.kind === 'applied' ? applied.state : undefined;
   region.read.push(withDot(region.read.at(-1) ?? emptyVector, event.dot));
 }
 
 /** The dots of the other events of the same command. */
-export function copiesAmong(events: readonly Event[], event: Event): readonly Dot[] {
+export function attemptsAmong(events: readonly Event[], event: Event): readonly Dot[] {
   return events
     .filter((other) => other !== event && other.mutation.id === event.mutation.id)
     .filter((other) => !isLaterUse(event, other.dot))
@@ -336,8 +336,8 @@ function pick<T>(from: readonly T[], index: number): T {
 }
 
 /** True if a command was retried. */
-export function hasCopies(events: readonly Event[]): boolean {
-  return events.some((event) => copiesAmong(events, event).length > 0);
+export function hasDuplicates(events: readonly Event[]): boolean {
+  return events.some((event) => attemptsAmong(events, event).length > 0);
 }
 
 /** True if an idempotency key was used for a second command. */

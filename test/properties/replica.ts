@@ -30,7 +30,7 @@ import {
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { copiesAmong } from './entity-histories.js';
+import { attemptsAmong } from './entity-histories.js';
 
 /** One entity in a region that applies events as they arrive. */
 export interface Replica {
@@ -48,7 +48,7 @@ export function emptyReplica(type: EntityType): Replica {
 /** Applies one event. An event that the replica has already must change nothing. */
 export function receive(replica: Replica, event: Event): Replica {
   const { type, state } = replica;
-  const applied = applyEvent(type, state, event, copiesAmong(replica.log, event));
+  const applied = applyEvent(type, state, event, attemptsAmong(replica.log, event));
   const isKnown = replica.log.some(({ dot }) => dotKey(dot) === dotKey(event.dot));
   const log = isKnown ? replica.log : [...replica.log, event];
   if (applied.kind === 'applied') return { ...replica, log, state: applied.state };
@@ -93,10 +93,10 @@ export class IncrementalConflicts {
   compare(before: Replica, event: Event): void {
     const { type, log, state } = before;
     if (log.some(({ dot }) => dotKey(dot) === dotKey(event.dot))) return;
-    const applied = applyEvent(type, state, event, copiesAmong(log, event));
+    const applied = applyEvent(type, state, event, attemptsAmong(log, event));
     if (applied.kind === 'rebuild' && applied.reason === 'duplicate') return this.#startAgain(before, event);
     if (this.indexed)
-      this.#index ??= indexOfTail(type, { above: new Map(), events: log }, state.copies, this.pairsMax);
+      this.#index ??= indexOfTail(type, { above: new Map(), events: log }, state.attempts, this.pairsMax);
     if (this.#index && !event.unread && !mayConflict(type, event, state)) return this.#index.add(event);
     for (const pair of this.#findPairs(before, event)) this.#pairs.set(conflictKeyText(pair, 0), pair);
   }
@@ -166,25 +166,25 @@ export class IncrementalResolutions {
       .filter((pair) => !known.has(conflictKeyText(pair, 0)))
       .map((pair) => tracked(type, pair, events));
     let conflicts = new EntityConflicts(this.#known);
-    const applied = applyEvent(type, state, event, copiesAmong(log, event));
+    const applied = applyEvent(type, state, event, attemptsAmong(log, event));
     if (applied.kind === 'rebuild' && applied.reason === 'duplicate') {
-      const { copies } = rebuildFromLog(type, events);
+      const { attempts } = rebuildFromLog(type, events);
       const pairs = this.#pairs.pairs.map((pair) => tracked(type, pair, events));
-      const all = runToEnd(resolveInSteps(type, pairs, { events, copies }));
-      conflicts.replace(type, copies, all);
+      const all = runToEnd(resolveInSteps(type, pairs, { events, attempts }));
+      conflicts.replace(type, attempts, all);
       this.#rows.clear();
       for (const row of all) this.#rows.set(row.id, row);
     } else {
       if (missedFinalResolver(conflicts, event))
-        conflicts.replace(type, state.copies, [...this.#rows.values()]);
-      let changed = conflicts.apply(type, state.copies, event);
+        conflicts.replace(type, state.attempts, [...this.#rows.values()]);
+      let changed = conflicts.apply(type, state.attempts, event);
       if (changed === undefined) {
         this.reads += 1;
         const rows = [...this.#rows.values()].filter((row) => !isFinal(row, conflicts.finalResolvers));
         conflicts = new EntityConflicts({ ...this.#known, conflicts: rows });
-        changed = conflicts.apply(type, state.copies, event) ?? [];
+        changed = conflicts.apply(type, state.attempts, event) ?? [];
       }
-      conflicts.add(type, state.copies, added);
+      conflicts.add(type, state.attempts, added);
       for (const row of [...changed, ...added]) this.#rows.set(row.id, row);
     }
     this.#known = { ...conflicts.known(stable), ...(isEvicted && { conflicts: undefined }) };

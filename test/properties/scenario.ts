@@ -208,10 +208,10 @@ export class Scenario {
   #receive(region: Region, event: Event): void {
     if (includes(region.state.seen, event.dot)) return;
     region.clock = advanceTo(region.clock, event.time, this.#wallMillis);
-    const copies = region.log
+    const attempts = region.log
       .filter(({ mutation, dot }) => mutation.id === event.mutation.id && !isLaterUse(event, dot))
       .map(({ dot }) => dot);
-    const applied = applyEvent(this.#type, region.state, event, copies);
+    const applied = applyEvent(this.#type, region.state, event, attempts);
     region.log.push(event);
     region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(this.#type, region.log);
   }

@@ -18,7 +18,7 @@ import { peerMethods } from '@atoll/adapters/grpc/peer-definition.js';
 import type { Ack, EscrowRequest, Heartbeat } from '@atoll/engine/ports/peers.js';
 import {
   encodeNotification,
-  encodeRefusal,
+  encodeRejection,
   encodeRequest,
   encodeResponse,
   type Notification,
@@ -90,7 +90,7 @@ const epoch = { membership: 1, counter: 1 };
 const dot = { actor: 'eu~1', seq: 1 };
 const vector = new Map([['eu~1', 1]]);
 const counters = { shard: 0, type: 'likes', id: 'e0' };
-const succession = { actor: 'eu~2', replaces: ['eu~1'], signature: 's' };
+const replacementRecord = { actor: 'eu~2', replaces: ['eu~1'], signature: 's' };
 type PartKey = 'entity' | 'key' | 'kind' | 'hasObserved' | 'operations';
 const partOf = (id: string): Pick<PreparedCommand, PartKey> => ({
   entity: { type: 'payment', id },
@@ -115,7 +115,7 @@ const common: Omit<PreparedCommand, PartKey> = {
 };
 const conflict = { field: 'state', low: dot, high: { actor: 'us~1', seq: 1 }, places: [''] };
 
-const copy = { format: `memory ${shards}`, source: 'us~1' };
+const bootstrap = { format: `memory ${shards}`, source: 'us~1' };
 const heads = [{ shard: 0, ...dot, hash: 'h' }];
 
 /** Every request, with every field. */
@@ -150,12 +150,12 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
   types: { kind: 'types', names: ['payment'] },
   remove: { kind: 'remove', shard: 0, region: 'ap', actors: ['ap~1'] },
   removal: { kind: 'removal', shard: 0, region: 'ap' },
-  join: { kind: 'join', shard: 0, succession, lastSeqs: [['eu~1', 1]] },
+  join: { kind: 'join', shard: 0, replacementRecord, lastSeqs: [['eu~1', 1]] },
   database: { kind: 'database' },
   applied: { kind: 'applied' },
   chain: { kind: 'chain', from: { shard: 0, ...dot } },
   logged: { kind: 'logged', place: { shard: 0, ...dot } },
-  base: { kind: 'base', type: 'payment', id: 'e0' },
+  'base-snapshot': { kind: 'base-snapshot', type: 'payment', id: 'e0' },
   digests: {
     kind: 'digests',
     type: 'payment',
@@ -168,11 +168,18 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
     within: ['0'],
   },
   examine: { kind: 'examine', type: 'payment', rules: 'r', cut: [vector], ids: ['e0'] },
-  rebuild: { kind: 'rebuild', shard: 0, type: 'payment', id: 'e0', baseBefore: 'h', base: '{}' },
-  'copy-events': { kind: 'copy-events', ...copy, snapshot: undefined, heads, fromShard: 0 },
-  'open-snapshot': { kind: 'open-snapshot', ...copy },
-  'copy-tables': { kind: 'copy-tables', ...copy, snapshot: '0 1', after: '1', offset: 0 },
-  'close-snapshot': { kind: 'close-snapshot', ...copy },
+  rebuild: {
+    kind: 'rebuild',
+    shard: 0,
+    type: 'payment',
+    id: 'e0',
+    baseSnapshotBefore: 'h',
+    baseSnapshot: '{}',
+  },
+  'bootstrap-events': { kind: 'bootstrap-events', ...bootstrap, snapshot: undefined, heads, fromShard: 0 },
+  'open-snapshot': { kind: 'open-snapshot', ...bootstrap },
+  'bootstrap-tables': { kind: 'bootstrap-tables', ...bootstrap, snapshot: '0 1', after: '1', offset: 0 },
+  'close-snapshot': { kind: 'close-snapshot', ...bootstrap },
   read: {
     kind: 'read',
     mayForward: false,
@@ -208,7 +215,7 @@ const notifications: {
   ack: { kind: 'ack', shards: [[0, { promised: epoch, position }]] },
 };
 
-const refusal = new OperatingError('too_large', 'x', {
+const rejection = new OperatingError('too_large', 'x', {
   fields: [{ path: '/x', code: 'too_large', detail: 'x' }],
 });
 const partOutcome = { dot, seen: vector, changed: true };
@@ -249,16 +256,16 @@ const responses: {
     stored: vector,
     removed: [['ap', ['ap~1']]],
     lastSeqs: [['ap~1', 1]],
-    successions: [succession],
+    replacementRecords: [replacementRecord],
   },
   database: {
     kind: 'database',
     isStopped: true,
     isJoining: true,
-    deleted: [{ shard: 0, ...dot }],
+    compacted: [{ shard: 0, ...dot }],
     streams: [{ shard: 0, ...dot, hash: 'h', end: 1 }],
     renewals: { actor: 'eu~1', count: 1, signature: 's' },
-    succession,
+    replacementRecord,
     removed: [['ap', ['ap~1']]],
   },
   'copied-events': {
@@ -271,7 +278,7 @@ const responses: {
     nextShard: 0,
   },
   snapshot: { kind: 'snapshot', id: 's', rows: 1 },
-  'copied-tables': { kind: 'copied-tables', rows: 'r', count: 1, next: 'n', isCut: false },
+  'copied-tables': { kind: 'copied-tables', rows: 'r', count: 1, next: 'n', isPartial: false },
   'snapshot-closed': { kind: 'snapshot-closed' },
   types: {
     kind: 'types',
@@ -290,7 +297,7 @@ const responses: {
     kind: 'values',
     shards: [
       { kind: 'found', shard: 0, epoch, values: [{ value: { state: 1 }, seen: vector }], isSnapshot: true },
-      { kind: 'failed', shard: 1, error: refusal },
+      { kind: 'failed', shard: 1, error: rejection },
     ],
   },
 };
@@ -371,7 +378,7 @@ it('responses', async () => {
   for (let shard = 0; shard < shards; shard += 1) await world.run(us.handover(shard, 'eu', false));
   const payloads = [
     ...Object.values(responses).map((response) => encodeResponse(response, testHashing)),
-    encodeRefusal(refusal, testHashing),
+    encodeRejection(rejection, testHashing),
   ].flatMap(faulty);
   let sent = 0;
   world.changedResponses.set('eu', () => payloads[sent++ % payloads.length]!);

@@ -11,12 +11,12 @@ it.each([
   ],
   [149, 'a process runs on while its database is restored, and answers a query before its next renewal'],
   [189, 'a field gets a revision after a delete has removed it from the state of an entity'],
-  [202, 'a person replaces a value that a list has shown, and the object not yet'],
+  [202, 'a user replaces a value that a list has shown, and the object not yet'],
   [277, 'after a fork, the context of an event names a retry of its own command'],
   [319, 'an atomic group waits for an event of an ended stream, which waits for another shard'],
   [455, 'the only other party of a dispute is removed before it declares its policy'],
   [570, 'a process runs on while its database is restored, and sends a heartbeat with the earlier cursors'],
-  [1219, 'after a fork, a lost event returns that is a copy of a command in a checkpoint'],
+  [1219, 'after a fork, a lost event returns that is an attempt of a command in a checkpoint'],
   [6687, 'after a fork, a lost event returns that is concurrent with the stable resolver of a conflict'],
 ])('seed %i: %s', async (seed) => {
   expect((await simulate(seed)).failure).toBeUndefined();

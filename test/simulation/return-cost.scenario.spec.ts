@@ -6,7 +6,7 @@ import { sized } from '../scenario-size.js';
 
 const regions = ['us', 'eu'];
 const logged = sized({ short: 4_000, full: 100_000 });
-const lacked = sized({ short: 200, full: 1_000 });
+const missed = sized({ short: 200, full: 1_000 });
 const perRound = 100;
 
 /** The regions write in turns. */
@@ -31,26 +31,26 @@ async function withLog(events: number, more: Partial<MemoryWorldOptions> = {}): 
 const countIn = (world: MemoryWorld, process: string, name: CounterName): number =>
   world.telemetry.get(process)?.counts.get(name) ?? 0;
 
-it('a restored region receives what it lacks, and the number of missing events that it shows only falls', async () => {
-  const world = await withLog(logged - lacked);
+it('a restored region receives what it is missing, and the number of missing events that it shows only falls', async () => {
+  const world = await withLog(logged - missed);
   const snapshot = snapshotOf(world, 'eu');
-  await write(world, lacked);
+  await write(world, missed);
   await world.converged();
   const resume = world.pauseDeliveries('eu');
   await returnTo(world, snapshot);
   const missing = (): number =>
-    Number(/lacks (\d+)/.exec(world.region('eu').refusal?.message ?? '')?.[1] ?? 0);
-  await world.clock.until(() => missing() >= lacked, 'eu knows what it lacks');
+    Number(/is missing (\d+)/.exec(world.region('eu').rejection?.message ?? '')?.[1] ?? 0);
+  await world.clock.until(() => missing() >= missed, 'eu knows what it is missing');
   resume();
   const shown: number[] = [];
-  await world.clock.until(() => shown.push(missing()) > 0 && !world.region('eu').refusal, 'eu serves');
-  expect(shown[0]).toBe(lacked);
+  await world.clock.until(() => shown.push(missing()) > 0 && !world.region('eu').rejection, 'eu serves');
+  expect(shown[0]).toBe(missed);
   expect(shown).toEqual(shown.toSorted((a, b) => b - a));
-  expect(countIn(world, 'eu', 'events_received_total')).toBe(lacked);
+  expect(countIn(world, 'eu', 'events_received_total')).toBe(missed);
   expect(countIn(world, 'eu', 'events_redelivered_total')).toBe(0);
 });
 
-it('a region that was stopped reads what it lacks from Kafka, and nothing else', async () => {
+it('a region that was stopped reads what it is missing from Kafka, and nothing else', async () => {
   const world = await withLog(1_000);
   await world.run(world.region('eu').stop());
   await write(world, 2_000, ['us']);

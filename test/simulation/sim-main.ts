@@ -36,7 +36,7 @@ async function run({ seeds, quiet }: NonNullable<ReturnType<typeof parseOptions>
       const shape = `${swarm.regions.length} regions, ${swarm.shards} shards`;
       print(`seed ${seed}  ${hash.slice(0, 8)}  ${shape}: ${swarm.features.join(' ')}`);
       if (failure)
-        print(`  FAILED: ${failure.stack ?? failure.message}\n  repeat: npm run sim -- --seed ${seed}`);
+        print(`  FAILED: ${failure.stack ?? failure.message}\n  reproduce: npm run sim -- --seed ${seed}`);
     },
   );
   if (count > 1) {

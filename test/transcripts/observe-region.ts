@@ -62,8 +62,8 @@ function fieldsOf(types: readonly TypeDescription[]): readonly string[] {
 
 /** Which databases take part from now on. */
 function* describeActors(before: ShardActors, after: ShardActors): Iterable<string> {
-  for (const [region, { actor, replaces }] of after.successions)
-    if (before.successions.get(region)?.actor !== actor)
+  for (const [region, { actor, replaces }] of after.replacementRecords)
+    if (before.replacementRecords.get(region)?.actor !== actor)
       yield `accepts ${actor} in place of ${replaces.join()}`;
   for (const [actor, last] of after.lastSeqs)
     if (before.lastSeqs.get(actor) !== last) yield `stores that ${endText([actor, last])}`;
@@ -80,15 +80,15 @@ function* describe(commit: ShardCommit, log: EventLog, commands: Map<string, Dot
   const isDiscarded = (dot: Dot): boolean => discarded.some((one) => sameDot(one.dot, dot));
   for (const { event } of events) {
     const { dot, mutation } = event;
-    const copy = commands.get(mutation.id);
-    if (!copy) commands.set(mutation.id, dot);
+    const attempt = commands.get(mutation.id);
+    if (!attempt) commands.set(mutation.id, dot);
     const waiting = unapplied.find((row) => sameDot(row.dot, dot));
     const content = `${name(dot)}: ${contentOf(event)}`;
     if (dot.actor === log.identity.actor) yield `creates ${content}${waiting ? ' (not decided yet)' : ''}`;
     else if (waiting) yield `stores ${content} (${reasonOf(waiting)})`;
     else if (isDiscarded(dot)) yield `receives ${content}`;
-    else if (copy && event.epoch === undefined)
-      yield `stores ${name(dot)}, a copy of ${name(copy)}, which counts once`;
+    else if (attempt && event.epoch === undefined)
+      yield `stores ${name(dot)}, a duplicate of ${name(attempt)}, which counts once`;
     else yield `applies ${content}`;
   }
   for (const dot of newlyApplied) if (!isDiscarded(dot)) yield `applies ${name(dot)}`;
@@ -193,7 +193,7 @@ function requestText(request: Request): string {
     case 'database':
       return 'what do you know of my databases?';
     case 'join': {
-      const { actor, replaces } = request.succession;
+      const { actor, replaces } = request.replacementRecord;
       return [`accept ${actor} in place of ${replaces.join()}`, ...request.lastSeqs.map(endText)].join('; ');
     }
     case 'removal':
@@ -238,7 +238,7 @@ function responseText(response: Response): string {
   }
 }
 
-/** Heartbeats of a leader, and what the members respond. Every shard of a transcript has the same content. */
+/** Heartbeats of a leader, and what the voters respond. Every shard of a transcript has the same content. */
 function notificationText(notification: Notification): string {
   if (notification.kind === 'heartbeat') {
     const [, decided] = notification.shards[0] ?? [];
@@ -263,8 +263,8 @@ function override<T extends object>(target: T, methods: Partial<T>): T {
   return new Proxy(target, {
     get: (_, key) => {
       if (key in methods) return methods[key as keyof T];
-      const member = target[key as keyof T];
-      return typeof member === 'function' ? (member.bind(target) as unknown) : member;
+      const property = target[key as keyof T];
+      return typeof property === 'function' ? (property.bind(target) as unknown) : property;
     },
   });
 }

@@ -83,7 +83,7 @@ export async function playTranscript(transcript: string): Promise<string> {
     observe: (region, ports) =>
       observeRegion(region, ports, {
         tell: (...line) => record(ports.clock.monotonicMillis(), line),
-        isServing: () => hasBegun && world.guarded(region).process.refusal === undefined,
+        isServing: () => hasBegun && world.guarded(region).process.rejection === undefined,
       }),
   });
   const tell: Tell = (...line) => record(world.clock.monotonicMillis(), line);
@@ -157,9 +157,9 @@ async function follow({ world, tell }: Stage, region: string, state: string): Pr
 
 /** The state of a region, and what it waits for. */
 function statusOf(region: Region): string {
-  const refusal = region.process.refusal;
-  if (!refusal) return 'serving';
-  const { state, step, waitsFor } = refusal.members as Partial<RegionStanding>;
+  const rejection = region.process.rejection;
+  if (!rejection) return 'serving';
+  const { state, step, waitsFor } = rejection.properties as Partial<RegionStanding>;
   const atStep = step ? `, at the step ${step}` : '';
   return `${state}${atStep}${waitsFor?.length ? `, and waits for ${waitsFor.join(' and ')}` : ''}`;
 }

@@ -9,24 +9,24 @@ interface BuildFlags {
 }
 
 /** `atoll build`. The bundler is loaded when it is called. */
-export function addBuildCommand(program: Command, invocation: Invocation): void {
-  program
+export function addBuildCommand(cli: Command, invocation: Invocation): void {
+  cli
     .command('build')
     .description(
-      'check a declaration and write it, with everything that it imports, to one file for `ATOLL_CONFIG` of deployed regions',
+      'check a schema and write it, with everything that it imports, to one file for `ATOLL_CONFIG` of deployed regions',
     )
-    .argument('[declaration]', 'TypeScript or JavaScript; default: atoll.config.ts in this directory')
+    .argument('[schema]', 'TypeScript or JavaScript; default: atoll.config.ts in this directory')
     .requiredOption('-o, --out <file>', 'the JavaScript file to write')
     .action((given: string | undefined, { out }: BuildFlags) =>
       invocation.run(async (output) => {
-        const { loadDeclaration, namesOf, requireDeclaration } = await import('../dev/declaration.js');
-        const [from, path] = [requireDeclaration(given), resolve(out)];
-        if (from === path) throw usage(`--out must name another file than the declaration ${from}`);
-        const declaration = await loadDeclaration(from);
+        const { loadSchema, namesOf, requireSchema } = await import('../dev/schema.js');
+        const [from, path] = [requireSchema(given), resolve(out)];
+        if (from === path) throw usage(`--out must name another file than the schema ${from}`);
+        const schema = await loadSchema(from);
         mkdirSync(dirname(path), { recursive: true });
-        writeFileSync(path, declaration.module);
-        const types = declaration.types.map(({ name }) => name);
-        output.answer({ path, types }, () => output.say(`${path}: ${namesOf(declaration)}`));
+        writeFileSync(path, schema.module);
+        const types = schema.types.map(({ name }) => name);
+        output.answer({ path, types }, () => output.say(`${path}: ${namesOf(schema)}`));
         return exitCodes.ok;
       }),
     );

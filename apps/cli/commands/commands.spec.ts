@@ -5,7 +5,7 @@ import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memor
 import { OperatingError } from '@atoll/core/errors.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import { buildProgram } from '../program.js';
+import { buildCli } from '../cli.js';
 import { dryRunNote } from '../terminal/output.js';
 import { readEndpoints } from './endpoints.js';
 
@@ -52,12 +52,12 @@ async function atoll(
     printed.out += text;
     onOut?.();
   };
-  const program = buildProgram({
+  const cli = buildCli({
     streams: { out, err: (text) => (printed.err += text), ...(readerGone ? { readerGone } : {}) },
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),
   });
-  await program.parseAsync([...args, '--endpoint', ...at], { from: 'user' });
+  await cli.parseAsync([...args, '--endpoint', ...at], { from: 'user' });
   return { code, ...printed };
 }
 
@@ -80,7 +80,7 @@ const json = async (...args: string[]): Promise<JsonResult> =>
   JSON.parse((await atoll(['--output', 'json', ...args])).out) as JsonResult;
 
 describe('atoll status', () => {
-  it('shows the regions, the members of strong shards, and the links', async () => {
+  it('shows the regions, the voters of strong shards, and the links', async () => {
     await vi.waitFor(async () => {
       const { out: early } = await atoll(['status']);
       expect(early).toMatch(/eu +us +0 +0 +\d+ ms ago/);
@@ -98,16 +98,16 @@ describe('atoll status', () => {
     expect(eu).toMatchObject({ region: 'eu', strong: { number: 1 } });
   }, 60_000);
 
-  it('names the regions that a region is cut off from, shows its backlog in its own row, and ends with 3', async () => {
+  it('names the regions that a region is partitioned from, shows its backlog in its own row, and ends with 3', async () => {
     apiServers.cut();
     for (const coupon of ['A', 'B', 'C', 'D', 'E', 'F', 'G', 'H', 'I'])
-      await atoll(['change', 'cart', 'cut-off', '--set', `coupon=${coupon}`, '--region', 'us']);
+      await atoll(['change', 'cart', 'partitioned', '--set', `coupon=${coupon}`, '--region', 'us']);
     await vi.waitFor(
       async () => {
         const { code, out } = await atoll(['status']);
         expect(code).toBe(3);
-        expect(out).toMatch(/^us +ready, cut off from eu /m);
-        expect(out).toMatch(/^eu +ready, cut off from us /m);
+        expect(out).toMatch(/^us +ready, partitioned from eu /m);
+        expect(out).toMatch(/^eu +ready, partitioned from us /m);
         expect(out).toMatch(/^us +eu +(9|\d\d) +(9|\d\d) /m);
         // Elections create a few events in both regions.
         expect(out).toMatch(/^eu +us +[0-8] +[0-8] /m);
@@ -118,9 +118,9 @@ describe('atoll status', () => {
 
   it('shows all regions while the database of one does not respond, and ends with 3', async () => {
     const unavailable = new OperatingError('unavailable', 'the database of this region does not respond');
-    const members = vi.spyOn(apiServers.at('eu').api, 'members').mockRejectedValue(unavailable);
+    const voters = vi.spyOn(apiServers.at('eu').api, 'voters').mockRejectedValue(unavailable);
     const { code, out } = await atoll(['status']);
-    members.mockRestore();
+    voters.mockRestore();
     expect(code).toBe(3);
     expect(out).toMatch(/^us +ready  /m);
     expect(out).toMatch(/^eu +ready, its database does not respond  /m);
@@ -134,13 +134,13 @@ describe('atoll status', () => {
     expect(out).toMatch(/^mars is unreachable: .*ECONNREFUSED.*nothing listens/m);
   });
 
-  it('shows the other regions while one refuses the token, and ends with 4', async () => {
-    const refusal = new OperatingError('unauthenticated', 'The token is not valid.');
-    const links = vi.spyOn(apiServers.at('eu').api, 'links').mockRejectedValue(refusal);
+  it('shows the other regions while one rejects the token, and ends with 4', async () => {
+    const rejection = new OperatingError('unauthenticated', 'The token is not valid.');
+    const links = vi.spyOn(apiServers.at('eu').api, 'links').mockRejectedValue(rejection);
     const { code, out } = await atoll(['status']);
     links.mockRestore();
     expect(code).toBe(4);
-    expect(out).toMatch(/^us +ready[^]*^eu +refused$[^]*^eu refuses the request: .*token is not valid/m);
+    expect(out).toMatch(/^us +ready[^]*^eu +rejected$[^]*^eu rejects the request: .*token is not valid/m);
   });
 
   it('shows a problem of the deployment with its remedy, and ends with 1 unless it is a warning', async () => {
@@ -162,16 +162,14 @@ describe('atoll status', () => {
   }, 60_000);
 });
 
-it('atoll change names the mutation id to repeat a write with, if its outcome is unknown', async () => {
+it('atoll change names the mutation id to retry a write with, if its outcome is unknown', async () => {
   const late = new OperatingError('deadline_exceeded', 'not decided in time');
   const change = vi.spyOn(apiServers.at('us').api, 'change').mockRejectedValue(late);
   const { code, err } = await atoll(['change', 'cart', '1', '--set', 'coupon=A']);
   change.mockRestore();
   expect([code, err]).toEqual([
     3,
-    expect.stringMatching(
-      /^error: .*not decided in time\nTo repeat this write, add --mutation-id us\.\S+\n$/,
-    ),
+    expect.stringMatching(/^error: .*not decided in time\nTo retry this write, add --mutation-id us\.\S+\n$/),
   ]);
 });
 
@@ -304,7 +302,7 @@ describe('atoll watch', () => {
     expect([code, out.split('\n')]).toEqual([0, [expect.stringContaining('cart/left'), '']]);
   });
 
-  it('prints why the region refuses', async () => {
+  it('prints why the region rejects the request', async () => {
     const { code, err } = await atoll(['watch', '--type', 'basket']);
     expect([code, err]).toEqual([2, expect.stringContaining('unknown_type')]);
   });
@@ -383,8 +381,8 @@ describe('a command that changes the cluster', () => {
     const shown = await atoll(['handover', shard, '--to', 'eu']);
     expect(shown.out).toMatch(new RegExp(`^shard ${shard}: leader us, epoch .*\n${dryRunNote}\n$`));
     expect((await json('handover', shard, '--to', 'eu', '--apply')).leader).toBe('eu');
-    const refused = await atoll(['handover', shard, '--to', 'mars']);
-    expect([refused.code, refused.err]).toEqual([2, expect.stringContaining('there is no region mars')]);
+    const rejected = await atoll(['handover', shard, '--to', 'mars']);
+    expect([rejected.code, rejected.err]).toEqual([2, expect.stringContaining('there is no region mars')]);
   }, 60_000);
 
   it('hands over all strong shards, unless a region is out of contact', async () => {
@@ -397,8 +395,8 @@ describe('a command that changes the cluster', () => {
     );
     apiServers.cut();
     await vi.waitFor(async () => expect((await atoll(['status'])).code).toBe(3), apiServerStartMillisMax);
-    const refused = await atoll(['handover', '--all', '--to', 'eu', '--apply']);
-    expect([refused.code, refused.err]).toEqual([3, expect.stringContaining('no heartbeats from')]);
+    const rejected = await atoll(['handover', '--all', '--to', 'eu', '--apply']);
+    expect([rejected.code, rejected.err]).toEqual([3, expect.stringContaining('no heartbeats from')]);
   }, 60_000);
 
   it('only shows the escrow of a region without --apply', async () => {
@@ -427,10 +425,10 @@ describe('atoll type', () => {
 });
 
 describe('atoll region', () => {
-  const plan = (...args: string[]): Promise<JsonResult> => json('region', ...args, '--strong-member');
+  const plan = (...args: string[]): Promise<JsonResult> => json('region', ...args, '--voter');
 
-  it('makes a member a witness, and a full member again', async () => {
-    const shown = await atoll(['region', 'add', 'eu', '--strong-member', '--witness']);
+  it('makes a voter a witness, and a replica again', async () => {
+    const shown = await atoll(['region', 'add', 'eu', '--voter', '--witness']);
     expect(shown.out).toBe(`before: 1: eu, us\nafter:  2: eu (witness), us\n${dryRunNote}\n`);
     expect(await plan('add', 'eu', '--witness', '--apply')).toMatchObject({
       applied: true,
@@ -441,12 +439,12 @@ describe('atoll region', () => {
       const { out } = await atoll(['status']);
       expect(out).toMatch(/^us +2: eu \(witness\), us +4 of 4 +(?:2\.\d+ × \d(?:, )?)+ *$/m);
     }, apiServerStartMillisMax);
-    const same = await atoll(['region', 'add', 'eu', '--strong-member', '--witness', '--apply']);
+    const same = await atoll(['region', 'add', 'eu', '--voter', '--witness', '--apply']);
     expect(same.out).toMatch(/nothing to change\n$/);
     expect(await plan('add', 'eu', '--apply')).toMatchObject({ applied: true, after: { number: 3 } });
   }, 90_000);
 
-  it('removes one of two members without a majority only with --stopped', async () => {
+  it('removes one of two voters without a majority only with --stopped', async () => {
     await vi.waitFor(async () => {
       const { out } = await atoll(['status']);
       for (const region of ['us', 'eu'])
@@ -455,12 +453,12 @@ describe('atoll region', () => {
         );
     }, apiServerStartMillisMax);
     apiServers.cut();
-    const remove = ['region', 'remove', 'eu', '--strong-member', '--apply', '--max-wait', '300'];
+    const remove = ['region', 'remove', 'eu', '--voter', '--apply', '--max-wait', '300'];
     expect((await atoll(remove)).code).toBe(3);
     expect(await plan('remove', 'eu', '--stopped')).toMatchObject({ applied: false });
     expect(await plan('remove', 'eu', '--stopped', '--apply')).toMatchObject({
       applied: true,
-      after: { members: [{ region: 'us' }] },
+      after: { voters: [{ region: 'us' }] },
     });
     const written = await vi.waitFor(
       async () => {
@@ -473,10 +471,8 @@ describe('atoll region', () => {
     expect(written.out).toMatch(/^us: stored as us~1/);
   }, 120_000);
 
-  it('refuses --witness for a removal, and needs --strong-member', async () => {
-    await expect(atoll(['region', 'remove', 'eu', '--strong-member', '--witness'])).rejects.toThrow(
-      /unknown option/,
-    );
+  it('rejects --witness for a removal, and needs --voter', async () => {
+    await expect(atoll(['region', 'remove', 'eu', '--voter', '--witness'])).rejects.toThrow(/unknown option/);
     expect((await atoll(['region', 'add', 'eu'])).code).toBe(2);
   });
 });
@@ -487,7 +483,7 @@ it('uses the first of several URLs of a region at which a process responds', asy
   expect(chosen.map(({ region, url }) => `${region}=${url}`)).toEqual([first]);
 });
 
-describe('with an address that leads to another region or system', () => {
+describe('with an address that leads to another region or deployment', () => {
   const swapped = (): readonly string[] =>
     endpoints.map((one) => one.replace(/^\w+/, (name) => (name === 'us' ? 'eu' : 'us')));
   afterEach(() => void vi.unstubAllEnvs());
@@ -508,19 +504,19 @@ describe('with an address that leads to another region or system', () => {
     const before = audited();
     for (const { code, out, err } of [
       await atoll(command.split(' '), swapped()),
-      await atoll([...command.split(' '), '--system', 'production']),
+      await atoll([...command.split(' '), '--deployment', 'production']),
     ]) {
       expect([code, out]).toEqual([2, '']);
-      expect(err).toMatch(/wrong_region.*leads to region '(us|eu)' of system 'default'/);
+      expect(err).toMatch(/wrong_region.*leads to region '(us|eu)' of deployment 'default'/);
     }
     expect(audited()).toBe(before);
     expect((await atoll(['get', 'cart', 'misdirected', '--everywhere'])).code).toBe(4);
   });
 
-  it('takes the system from ATOLL_SYSTEM', async () => {
-    vi.stubEnv('ATOLL_SYSTEM', 'production');
-    expect((await atoll(['status'])).err).toContain("of system 'production'");
-    expect((await atoll(['type', 'status', '--system', 'default'])).code).toBe(0);
+  it('takes the deployment from ATOLL_DEPLOYMENT', async () => {
+    vi.stubEnv('ATOLL_DEPLOYMENT', 'production');
+    expect((await atoll(['status'])).err).toContain("of deployment 'production'");
+    expect((await atoll(['type', 'status', '--deployment', 'default'])).code).toBe(0);
   });
 
   it.each(['region kill eu', 'link cut eu'])(

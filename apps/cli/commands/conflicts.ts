@@ -11,7 +11,7 @@ interface ListFlags extends EndpointFlags {
   readonly type?: string;
   readonly id?: string;
   readonly field?: string;
-  readonly decision?: 'person' | 'rule';
+  readonly decision?: 'user' | 'rule';
   readonly open?: boolean;
   readonly after?: string;
   readonly limit: number;
@@ -22,16 +22,16 @@ interface ResolveFlags extends EndpointFlags, OperationFlags {
   readonly observed?: string;
 }
 
-export function addConflictCommands(program: Command, invocation: Invocation): void {
-  const conflicts = program.command('conflicts').description('concurrent changes of the same field');
+export function addConflictCommands(cli: Command, invocation: Invocation): void {
+  const conflicts = cli.command('conflicts').description('concurrent changes of the same field');
 
   addEndpointOptions(conflicts.command('list').description('conflicts recorded by a region, newest first'))
     .option('--type <type>', 'only of entities of this type')
     .option('--id <id>', 'only of the entity with this id')
     .option('--field <field>', 'only in this field, or * for deletes; needs --type and --open')
     .addOption(
-      new Option('--decision <who>', 'only those that a person or a rule decides; needs --open').choices([
-        'person',
+      new Option('--decision <who>', 'only those that a user or a rule decides; needs --open').choices([
+        'user',
         'rule',
       ]),
     )
@@ -62,7 +62,7 @@ export function addConflictCommands(program: Command, invocation: Invocation): v
   addEndpointOptions(
     conflicts
       .command('summary')
-      .description('count the open conflicts of each field, and say whether a person or a rule decides them'),
+      .description('count the open conflicts of each field, and say whether a user or a rule decides them'),
   ).action((flags: EndpointFlags) =>
     invocation.run(async (output) => {
       const fields = await (await connectRegion(flags)).conflictSummary();
@@ -99,7 +99,7 @@ export function addConflictCommands(program: Command, invocation: Invocation): v
       '--observed <version>',
       'the version that was read; necessary if the field has further values than the two of the conflict',
     )
-    .option('--mutation-id <id>', 'repeat an earlier attempt of the same command')
+    .option('--mutation-id <id>', 'retry an earlier attempt of the same command')
     .action((id: string, flags: ResolveFlags) =>
       invocation.run(async (output) => {
         const operations = await readOperations(flags, async () => {

@@ -10,17 +10,17 @@ interface ConsoleFlags extends EndpointFlags {
 
 const portDefault = 7399;
 
-/** `atoll console`: the web pages for deployed regions, on the machine of the person who runs it. */
-export function addConsoleCommand(program: Command, invocation: Invocation): void {
+/** `atoll console`: the web console for deployed regions, on the machine of the user who runs it. */
+export function addConsoleCommand(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
-    program
+    cli
       .command('console')
       .description(
-        'serve web pages on this machine: the state of the regions, why an entity has its value, and the conflicts that wait for a person; needs a token with the role observe, or admin to change something',
+        'serve the web console on this machine: the state of the regions, why an entity has its value, and the conflicts that wait for a user; needs a token with the role observe, or admin to change something',
       ),
     { withRegion: false },
   )
-    .addOption(new Option('--port <port>', 'port of the pages').default(portDefault).argParser(readCount))
+    .addOption(new Option('--port <port>', 'port of the console').default(portDefault).argParser(readCount))
     .action((flags: ConsoleFlags) =>
       invocation.run(async (output) => {
         const { serveConsole } = await import('../console/console-server.js');

@@ -6,19 +6,19 @@ import { portBaseDefault } from './running-stack.js';
 
 /** `atoll dev` and `atoll doctor`. Their code is loaded when they are called: other commands do not need the package devstack. */
 export function addDevCommands(
-  program: Command,
+  cli: Command,
   invocation: Invocation,
-  /** Path of the declaration that both use without `--config`. Default: atoll.config.ts in the working directory. */
-  defaultDeclaration?: string,
+  /** Path of the schema that both use without `--config`. Default: atoll.config.ts in the working directory. */
+  defaultSchema?: string,
 ): void {
   const dev = addDevOptions(
-    program
+    cli
       .command('dev')
       .description('start regions on this machine, with Postgres, Kafka and real delay between them'),
   ).action((flags: DevFlags) =>
     invocation.run(async (output) => {
       const { runDev } = await import('../dev/dev.js');
-      return runDev(flags, { output, programName: invocation.programName, defaultDeclaration });
+      return runDev(flags, { output, cliName: invocation.cliName, defaultSchema });
     }),
   );
   dev
@@ -32,9 +32,7 @@ export function addDevCommands(
       }),
     );
   addStackOptions(
-    program
-      .command('doctor')
-      .description('check the deployment of a region, or whether this machine can run `dev`'),
+    cli.command('doctor').description('check the setup of a region, or whether this machine can run `dev`'),
   )
     .addOption(
       new Option(
@@ -49,7 +47,7 @@ export function addDevCommands(
           return runDeploymentDoctor(flags.settings, output);
         }
         const { runDoctor } = await import('../dev/doctor.js');
-        return runDoctor(flags, output, defaultDeclaration);
+        return runDoctor(flags, output, defaultSchema);
       }),
     );
 }
@@ -62,14 +60,14 @@ export function addDevOptions(command: Command): Command {
     .addOption(
       new Option('--processes <count>', 'service processes per region').default(1).argParser(readCount),
     )
-    .option('--balancer', 'put a balancer that obeys /readyz before the processes of each region')
+    .option('--load-balancer', 'put a load balancer that obeys /readyz before the processes of each region')
     .addOption(
       new Option('--standbys <kind>', 'standby of each Postgres')
         .default('none')
         .choices(['none', 'synchronous', 'asynchronous']),
     )
     .option('--inspect <region>', 'let a debugger attach to this region, at 127.0.0.1 and the port base + 70')
-    .option('--no-watch', 'keep the first declaration; default: restart the regions when it changes')
+    .option('--no-watch', 'keep the first schema; default: restart the regions when it changes')
     .option('--until-stdin-ends', 'also stop when standard input ends; for programs that start this one')
     .option('--once', 'stop when everything is done, instead of running until Ctrl-C');
 }

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { buildProgram } from '../program.js';
+import { buildCli } from '../cli.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'atoll-drills-'));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -16,12 +16,12 @@ async function runDrills(...modules: readonly string[]) {
   });
   let code: number | undefined;
   const printed = { out: '', err: '' };
-  const program = buildProgram({
+  const cli = buildCli({
     streams: { out: (text) => (printed.out += text), err: (text) => (printed.err += text) },
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),
   });
-  await program.parseAsync(['drill', 'run', ...files], { from: 'user' });
+  await cli.parseAsync(['drill', 'run', ...files], { from: 'user' });
   return { code, ...printed };
 }
 

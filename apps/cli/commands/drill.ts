@@ -17,8 +17,8 @@ interface DrillReport {
   readonly failures: readonly string[];
 }
 
-export function addDrillCommands(program: Command, invocation: Invocation): void {
-  program
+export function addDrillCommands(cli: Command, invocation: Invocation): void {
+  cli
     .command('drill')
     .description('rehearse the loss of a region')
     .command('run')
@@ -60,7 +60,7 @@ async function loadDrill(file: string): Promise<Drill> {
   try {
     module = (await import(pathToFileURL(path).href)) as typeof module;
   } catch (error) {
-    const { describeCause } = await import('../dev/declaration.js');
+    const { describeCause } = await import('../dev/schema.js');
     throw usage(`the drill ${file} does not load: ${describeCause(error, [path])}`);
   }
   const { name, run } = module.default ?? {};

@@ -12,7 +12,7 @@ export interface EndpointFlags {
   readonly settings?: string;
   /** `region=url` each. Without it: the regions of the running development stack. */
   readonly endpoint?: readonly string[];
-  readonly system?: string;
+  readonly deployment?: string;
   readonly token?: string;
   readonly region?: string;
 }
@@ -30,8 +30,8 @@ export function addEndpointOptions(command: Command, { withRegion = true } = {})
       'deployed regions, instead of a development stack (or ATOLL_ENDPOINTS)',
     )
     .option(
-      '--system <name>',
-      'the system of the regions; any other one refuses the command (or ATOLL_SYSTEM)',
+      '--deployment <name>',
+      'the deployment of the regions; any other one rejects the command (or ATOLL_DEPLOYMENT)',
     )
     .option('--token <token>', 'bearer token (or ATOLL_TOKEN)');
   if (withRegion) command.option('--region <name>', 'the region that gets the request; default: the first');
@@ -40,20 +40,20 @@ export function addEndpointOptions(command: Command, { withRegion = true } = {})
 
 /**
  * The deployed regions. The first of these names them: `--endpoint`, `--settings`, ATOLL_ENDPOINTS (`us=http://…;eu=http://…`),
- * ATOLL_OPERATOR_SETTINGS. With `--port-base`, no variable does. So a variable that was exported for another system never redirects
+ * ATOLL_OPERATOR_SETTINGS. With `--port-base`, no variable does. So a variable that was exported for another deployment never redirects
  * an option.
  */
 function deployedOf(flags: EndpointFlags): {
   readonly named: readonly string[] | undefined;
   readonly path: string | undefined;
-  readonly system: string | undefined;
+  readonly deployment: string | undefined;
 } {
   const environment = flags.portBase === undefined && flags.settings === undefined ? process.env : {};
   const ofVariable = (environment['ATOLL_ENDPOINTS'] ?? '').split(';').filter((part) => part !== '');
   const named = flags.endpoint ?? (ofVariable.length > 0 ? ofVariable : undefined);
   // The token of an exported file is only for the regions of that file.
   const path = flags.settings ?? (named === undefined ? environment['ATOLL_OPERATOR_SETTINGS'] : undefined);
-  return { named, path, system: flags.system ?? (environment['ATOLL_SYSTEM'] || undefined) };
+  return { named, path, deployment: flags.deployment ?? (environment['ATOLL_DEPLOYMENT'] || undefined) };
 }
 
 /** The stack for a command that has no effect on deployed regions. @throws CommandFailed if such regions are named */
@@ -67,30 +67,35 @@ export function requireStack(flags: EndpointFlags): Promise<DevStack> {
 /** The deployed regions, else those of the running stack, with the token. */
 export async function readEndpoints(
   flags: EndpointFlags,
-): Promise<readonly Pick<RegionClientOptions, 'region' | 'system' | 'url' | 'token'>[]> {
-  const { named, path, system: name } = deployedOf(flags);
+): Promise<readonly Pick<RegionClientOptions, 'region' | 'deployment' | 'url' | 'token'>[]> {
+  const { named, path, deployment: name } = deployedOf(flags);
   const file = path ? (await import('../init/operator-settings.js')).useOperatorSettings(path) : undefined;
   const exported = process.env['ATOLL_TOKEN'];
-  // An exported token may belong to another system than the file of `--settings`.
+  // An exported token may belong to another deployment than the file of `--settings`.
   const token =
     flags.token ??
     (flags.settings === undefined ? exported || file?.readToken() : (file?.readToken() ?? exported));
-  const system = { name: name ?? file?.system };
+  const deployment = { name: name ?? file?.deployment };
   const given = named ?? file?.listEndpoints() ?? [];
   const endpoints = given.length > 0 ? given.map(readEndpoint) : await endpointsOfStack(flags.portBase);
   return Promise.all(
     [...new Set(endpoints.map(([region]) => region))].map(async (region) => {
       const urls = endpoints.flatMap(([name, url]) => (name === region ? [url] : []));
-      return { region, system, url: await chooseUrl({ region, system }, urls), ...(token ? { token } : {}) };
+      return {
+        region,
+        deployment,
+        url: await chooseUrl({ region, deployment }, urls),
+        ...(token ? { token } : {}),
+      };
     }),
   );
 }
 
 const probeMillisMax = 3_000;
 
-/** The first URL at which a process responds, ready or not; else the last one. @throws RequestRefused `wrong_region` */
+/** The first URL at which a process responds, ready or not; else the last one. @throws RequestRejected `wrong_region` */
 async function chooseUrl(
-  expected: Pick<RegionClientOptions, 'region' | 'system'>,
+  expected: Pick<RegionClientOptions, 'region' | 'deployment'>,
   [url = '', ...others]: readonly string[],
 ): Promise<string> {
   if (others.length === 0) return url;

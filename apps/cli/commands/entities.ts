@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander';
-import { AtollError, newMutationId, NoResponse, RequestRefused } from '@atoll/client';
+import { AtollError, newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import type { RegionClient, WriteOptions } from '@atoll/client/admin';
 import type { EntityRead, EntityTypeDescription, HistoryEntry, WriteResult } from '@atoll/api/types.js';
 import { exitCodes } from '../terminal/exit.js';
@@ -56,7 +56,7 @@ export const maxWaitOption = [
 
 const ifMatchOption = [
   '--if-match <version>',
-  "refuse the write unless the entity still has this version, or with '*' unless it exists",
+  "reject the write unless the entity still has this version, or with '*' unless it exists",
 ] as const;
 
 const causalOption = [
@@ -65,21 +65,21 @@ const causalOption = [
 ] as const;
 
 /** `atoll get`, `change`, `delete` and `history`: one entity. */
-export function addEntityCommands(program: Command, invocation: Invocation): void {
+export function addEntityCommands(cli: Command, invocation: Invocation): void {
   const ofEntity = (name: string, description: string): Command =>
-    addEndpointOptions(program.command(name).description(description).argument('<type>').argument('<id>'));
+    addEndpointOptions(cli.command(name).description(description).argument('<type>').argument('<id>'));
 
   addGet(ofEntity('get', 'read an entity'), invocation);
 
   addOperations(ofEntity('change', 'change an entity, atomically'))
     .option(...sessionOption)
-    .option('--mutation-id <id>', 'repeat an earlier attempt of the same command')
+    .option('--mutation-id <id>', 'retry an earlier attempt of the same command')
     .option(
       '--observed <version>',
       'the version that was read; a write to a multi-value field replaces only what it contained',
     )
     .option(...ifMatchOption)
-    .option('--create', 'refuse the write if the entity exists')
+    .option('--create', 'reject the write if the entity exists')
     .option(...causalOption)
     .option(...acksOption)
     .option(...maxWaitOption)
@@ -101,7 +101,7 @@ export function addEntityCommands(program: Command, invocation: Invocation): voi
 
   ofEntity('delete', 'delete an entity')
     .option(...sessionOption)
-    .option('--mutation-id <id>', 'repeat an earlier attempt of the same command')
+    .option('--mutation-id <id>', 'retry an earlier attempt of the same command')
     .option(...ifMatchOption)
     .option(...causalOption)
     .option(...acksOption)
@@ -128,9 +128,9 @@ export function addEntityCommands(program: Command, invocation: Invocation): voi
         output.answer(page, () => {
           showHistory(page.entries, output);
           if (page.next !== null) output.say(`next page: --after ${page.next}`);
-          else if (page.deletedUntil !== null)
+          else if (page.compactedUntil !== null)
             output.say(
-              `events up to ${page.deletedUntil} may be missing: they were deleted (historyDays) or erased`,
+              `events up to ${page.compactedUntil} may be missing: they were compacted (historyDays) or erased`,
             );
           else if (after === undefined && page.entries.length === 0)
             output.say('no events: the entity was never written, as far as this region knows');
@@ -164,18 +164,18 @@ function addGet(command: Command, invocation: Invocation): void {
         };
         const moment = at !== undefined ? { at } : before !== undefined ? { before } : undefined;
         const readIn = (region: RegionClient): Promise<EntityRead> =>
-          moment ? region.readPast({ type, id }, moment, options) : region.read({ type, id }, options);
+          moment ? region.readAt({ type, id }, moment, options) : region.read({ type, id }, options);
         if (flags.everywhere === true) {
           const reads = await Promise.all(regions.map((region) => readOrReport(region, readIn)));
           output.answer(reads, () => showReads(reads, output));
           if (reads.some((read) => 'error' in read)) return exitCodes.unreachable;
           return reads.some((read) => 'value' in read && read.value !== null)
             ? exitCodes.ok
-            : exitCodes.refused;
+            : exitCodes.rejected;
         }
         const read = await readIn(chooseRegion(regions, flags.region));
         output.answer(read, () => showReads([read], output));
-        return read.value === null ? exitCodes.refused : exitCodes.ok;
+        return read.value === null ? exitCodes.rejected : exitCodes.ok;
       }),
     );
 }
@@ -206,7 +206,7 @@ export function writeOptions(
   };
 }
 
-/** If the outcome of a write is unknown, the error names the mutation id with which it can be repeated. */
+/** If the outcome of a write is unknown, the error names the mutation id with which it can be retried. */
 async function withRetryAdvice(
   options: WriteOptions,
   write: (options: WriteOptions) => Promise<WriteResult>,
@@ -215,7 +215,7 @@ async function withRetryAdvice(
     return await write(options);
   } catch (error) {
     if (error instanceof AtollError && error.retryable)
-      error.message += `\nTo repeat this write, add --mutation-id ${options.mutationId}`;
+      error.message += `\nTo retry this write, add --mutation-id ${options.mutationId}`;
     throw error;
   }
 }
@@ -240,7 +240,7 @@ async function readOrReport(
     return await read(region);
   } catch (error) {
     const isUnavailable =
-      error instanceof NoResponse || (error instanceof RequestRefused && error.code === 'unavailable');
+      error instanceof NoResponse || (error instanceof RequestRejected && error.code === 'unavailable');
     if (isUnavailable) return { region: region.region, error: error.message };
     throw error;
   }

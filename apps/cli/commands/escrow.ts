@@ -22,8 +22,8 @@ interface RevokeFlags extends EndpointFlags {
   readonly apply?: boolean;
 }
 
-export function addEscrowCommands(program: Command, invocation: Invocation): void {
-  const escrow = program.command('escrow').description('move the escrow of bounded counters between regions');
+export function addEscrowCommands(cli: Command, invocation: Invocation): void {
+  const escrow = cli.command('escrow').description('move the escrow of bounded counters between regions');
   addEndpointOptions(
     escrow.command('drain').description("move a region's escrow to another region, before it is shut down"),
     { withRegion: false },

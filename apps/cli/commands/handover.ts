@@ -23,15 +23,15 @@ function readShard(text: string): number {
   return Number(text);
 }
 
-export function addHandoverCommand(program: Command, invocation: Invocation): void {
+export function addHandoverCommand(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
-    program
+    cli
       .command('handover')
       .description('make another region the leader of a strong shard, or of all')
       .argument('[shard]', 'shard number', readShard),
   )
     .requiredOption('--to <region>', 'the region that becomes the leader')
-    .option('--all', 'all strong shards, one after another; refused while a region is out of contact')
+    .option('--all', 'all strong shards, one after another; rejected while a region is out of contact')
     .option('--force', 'do not wait for the present leader; for a leader that does not respond')
     .option('--apply', 'make the change; without it, only show the present leader')
     .action((shard: number | undefined, flags: HandoverFlags) =>

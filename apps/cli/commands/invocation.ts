@@ -1,11 +1,11 @@
 import { InvalidArgumentError } from 'commander';
 import type { Output } from '../terminal/output.js';
 
-/** One run of the program. */
+/** One run of the CLI. */
 export interface Invocation {
-  /** How the user started the program, such as `npx --no -- atoll`. For hints. */
-  readonly programName: string;
-  /** Runs a command. Its result, or its error, becomes the exit code of the program. */
+  /** How the user started the CLI, such as `npx --no -- atoll`. For hints. */
+  readonly cliName: string;
+  /** Runs a command. Its result, or its error, becomes the exit code of the CLI. */
   run(work: (output: Output) => Promise<number>): Promise<void>;
 }
 

@@ -14,8 +14,8 @@ interface LinkFlags extends EndpointFlags {
 }
 
 /** `atoll link`: the links of the development stack that runs on this machine. */
-export function addLinkCommands(program: Command, invocation: Invocation): void {
-  const link = program
+export function addLinkCommands(cli: Command, invocation: Invocation): void {
+  const link = cli
     .command('link')
     .description('cut, heal and delay the links between the regions of the development stack');
   const ofLink = (name: string, description: string): Command =>
@@ -24,7 +24,7 @@ export function addLinkCommands(program: Command, invocation: Invocation): void 
 
   ofLink(
     'cut',
-    'cut a region off from another, or from all others; the traffic waits until the link is healed',
+    'cause a network partition between a region and another, or all others; the traffic waits until the link is healed',
   )
     .argument('<from>', 'region')
     .argument('[to]', 'region; default: all others')
@@ -36,7 +36,7 @@ export function addLinkCommands(program: Command, invocation: Invocation): void 
         return report(output, `cut ${from}${arrow(flags)}${to ?? allOthers}`);
       }),
     );
-  ofLink('heal', 'end the cut between two regions, all cuts of one region, or all cuts')
+  ofLink('heal', 'heal the link between two regions, all links of one region, or all links')
     .argument('[from]', 'region')
     .argument('[to]', 'region')
     .action((from: string | undefined, to: string | undefined, flags: LinkFlags) =>

@@ -118,7 +118,7 @@ describe('operations on the command line', () => {
     [{ set: ['price=99999999999999.99'] }, 'more digits than can be kept'],
     [{ op: ['{'] }, '--op takes JSON'],
     [{ op: ['{"op":"set"}'] }, '--op needs "field"'],
-  ])('are refused with a reason: %j', async (flags, message) => {
+  ])('are rejected with a reason: %j', async (flags, message) => {
     await expect(read(flags)).rejects.toThrow(message);
   });
 });

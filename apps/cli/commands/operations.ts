@@ -48,7 +48,7 @@ export type DescribeType = () => Promise<EntityTypeDescription | undefined>;
 /**
  * The operations of the flags, in the order: set, clear, increment, add, remove, enable, disable, op.
  *
- * @param describeType called only if the type of a value depends on the declaration
+ * @param describeType called only if the type of a value depends on the schema
  * @throws CommandFailed usage
  */
 export async function readOperations(
@@ -112,7 +112,7 @@ export async function readValue(text: string, place: Place, describeType: Descri
   return json;
 }
 
-/** What the declaration accepts at the place. Elements of sets are text unless it says otherwise. */
+/** What the schema accepts at the place. Elements of sets are text unless it says otherwise. */
 function acceptedScalars(
   { field, key }: Place,
   type: EntityTypeDescription | undefined,
@@ -134,7 +134,7 @@ function readJson(text: string): Json | undefined {
 }
 
 /**
- * Refuses numbers that parse to another one. Infinity would be sent as null, and the region could not see the digits that others
+ * Rejects numbers that parse to another one. Infinity would be sent as null, and the region could not see the digits that others
  * have lost.
  */
 function checkNumbers(json: unknown, text: string): void {

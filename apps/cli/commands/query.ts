@@ -21,8 +21,8 @@ interface QueryFlags extends EndpointFlags, Partial<Record<(typeof sides)[number
   readonly maxWait?: number;
 }
 
-export function addQueryCommand(program: Command, invocation: Invocation): void {
-  const command = program
+export function addQueryCommand(cli: Command, invocation: Invocation): void {
+  const command = cli
     .command('query')
     .description('a page of the entities that an index finds')
     .argument('<type>')

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { NoResponse, RequestRefused } from '@atoll/client';
+import { NoResponse, RequestRejected } from '@atoll/client';
 import {
-  changeMembers,
+  changeVoters,
   joinRegion,
   removeRegion,
   type Membership,
@@ -20,7 +20,7 @@ import {
 import { readCount, type Invocation } from './invocation.js';
 
 interface RegionFlags extends EndpointFlags {
-  readonly strongMember?: boolean;
+  readonly voter?: boolean;
   readonly witness?: boolean;
   readonly stopped?: boolean;
   readonly notRestored?: boolean;
@@ -28,10 +28,10 @@ interface RegionFlags extends EndpointFlags {
   readonly maxWait: number;
 }
 
-export function addRegionCommands(program: Command, invocation: Invocation): void {
-  const region = program
+export function addRegionCommands(cli: Command, invocation: Invocation): void {
+  const region = cli
     .command('region')
-    .description('stop and start regions of the development stack; change the members of strong shards');
+    .description('stop and start regions of the development stack; change the voters of strong shards');
   addControl(region, invocation, 'kill', 'killed').description(
     'kill all service processes of a region of the development stack; its Postgres and Kafka go on',
   );
@@ -49,7 +49,7 @@ export function addRegionCommands(program: Command, invocation: Invocation): voi
       '--not-restored',
       'for a region that waits for evidence: confirms that its database was not restored. If that is wrong, the regions fork',
     )
-    .option('--apply', 'make the change; without it, only show what the database lacks')
+    .option('--apply', 'make the change; without it, only show what the database is missing')
     .action((name: string, flags: RegionFlags) =>
       invocation.run(async (output) => {
         const target = chooseRegion(await connectRegions(flags), name);
@@ -61,15 +61,15 @@ export function addRegionCommands(program: Command, invocation: Invocation): voi
       }),
     );
   addChange(region, invocation, 'add')
-    .description('make a configured region a member of strong shards')
+    .description('make a configured region a voter in strong shards')
     .option('--witness', 'it votes and stores entries, but never becomes a leader');
   addChange(region, invocation, 'remove')
     .description(
-      'let the other regions continue without one that will not return with its data; with --strong-member: only in strong shards',
+      'let the other regions continue without one that will not return with its data; with --voter: only in strong shards',
     )
     .option(
       '--stopped',
-      'with two members: confirms that the removed one never runs again. If it does, acknowledged writes are lost',
+      'with two voters: confirms that the removed one never runs again. If it does, acknowledged writes are lost',
     );
 }
 
@@ -94,19 +94,18 @@ function addControl(
 function addChange(parent: Command, invocation: Invocation, change: 'add' | 'remove'): Command {
   return addEndpointOptions(parent.command(change).argument('<region>'))
     .option(
-      '--strong-member',
+      '--voter',
       change === 'add'
         ? 'required: the only property of a region that this command changes'
-        : 'only remove it from the members of strong shards; it still replicates',
+        : 'only remove it from the voters of strong shards; it still replicates',
     )
     .option('--apply', 'make the change; without it, only show what would change')
     .option('--max-wait <millis>', 'how long to wait for a majority', readCount, 20_000)
     .action((region: string, flags: RegionFlags) =>
       invocation.run(async (output) => {
-        if (flags.strongMember !== true && change === 'remove')
-          return removeFromOthers(output, region, flags);
-        if (flags.strongMember !== true)
-          throw usage('add --strong-member: it says that the membership of strong shards changes');
+        if (flags.voter !== true && change === 'remove') return removeFromOthers(output, region, flags);
+        if (flags.voter !== true)
+          throw usage('add --voter: it says that the membership of strong shards changes');
         const regions = await connectRegions(flags);
         // A region that is removed may not respond: by default another one gets the request.
         const others = regions.filter((one) => change === 'add' || one.region !== region);
@@ -118,7 +117,7 @@ function addChange(parent: Command, invocation: Invocation, change: 'add' | 'rem
           ...(flags.witness === true && { witness: true }),
           ...(flags.stopped === true && { stopped: true }),
         };
-        const done = await changeMembers(target, wanted, flags.maxWait);
+        const done = await changeVoters(target, wanted, flags.maxWait);
         output.answer(done, () => {
           output.say(`before: ${describeMembership(done.before)}`);
           output.say(`after:  ${describeMembership(done.after)}`);
@@ -134,16 +133,16 @@ const silentMillis = 3_000;
 
 /**
  * Removes a region in all others, because none can do that for another one. A region that does not respond takes part when it joins,
- * or when the command is repeated.
+ * or when the command is retried.
  */
 async function removeFromOthers(output: Output, name: string, flags: RegionFlags): Promise<number> {
   const all = await connectRegions(flags);
   const others = all.filter(({ region }) => region !== name);
-  // It may be cut off from the others, and still serve its clients.
+  // It may be partitioned from the others, and still serve its clients.
   const removed = all.find(({ region }) => region === name);
   if (removed && flags.apply === true && (await removed.isReady(silentMillis)) !== undefined) {
     output.warn(`${name} runs, so it was not removed: stop all of its processes first`);
-    return exitCodes.refused;
+    return exitCodes.rejected;
   }
   const remove = async (
     one: (typeof others)[number],
@@ -153,7 +152,7 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
       return await removeRegion(one, { region: name, dryRun });
     } catch (error) {
       const isUnavailable =
-        error instanceof NoResponse || (error instanceof RequestRefused && error.retryable);
+        error instanceof NoResponse || (error instanceof RequestRejected && error.retryable);
       if (!isUnavailable) throw error;
       return { region: one.region, reason: error.message };
     }
@@ -173,7 +172,7 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
     else if (flags.apply !== true) output.say(dryRunNote);
     else if (!isDone)
       output.say(
-        'The regions wait for each other. Repeat the command to see whether they have finished. atoll status shows what is left.',
+        'The regions wait for each other. Run the command again to see whether they have finished. atoll status shows what is left.',
       );
     else
       output.say(
@@ -181,7 +180,7 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
       );
   });
   if (flags.apply !== true || isDone) return exitCodes.ok;
-  return isRunning ? exitCodes.refused : exitCodes.notConverged;
+  return isRunning ? exitCodes.rejected : exitCodes.notConverged;
 }
 
 interface RemovalFailure {
@@ -191,7 +190,7 @@ interface RemovalFailure {
 
 function describeRemoval(name: string, { state }: RegionRemoval): string {
   if (state === 'running') return `receives heartbeats of ${name}`;
-  if (state === 'member') return `has not removed ${name}`;
+  if (state === 'not_removed') return `has not removed ${name}`;
   return state === 'removing' ? `has begun to remove ${name}` : `continues without ${name}`;
 }
 
@@ -205,9 +204,10 @@ function describeJoin(
   if (reason !== null) output.say(reason);
   if (!notRestored && (state !== 'joining' || applied))
     output.say(
-      `its database lacks ${missingEvents} of its events, and has ${eventsOnlyHere} that no other region has`,
+      `its database is missing ${missingEvents} of its events, and has ${eventsOnlyHere} that no other region has`,
     );
-  if (applied) output.say(`${region} joins with a new identity; it serves when it has fetched what it lacks`);
+  if (applied)
+    output.say(`${region} joins with a new identity; it serves when it has fetched the missing events`);
   else if (state !== 'joining') output.say(dryRunNote);
 }
 
@@ -215,8 +215,8 @@ function isSame({ before, after }: { readonly before: Membership; readonly after
   return before.number === after.number;
 }
 
-/** Number of the membership and its members: `2: us, eu, ap (witness)`. */
-export function describeMembership({ number, members }: Membership): string {
-  const names = members.map(({ region, witness }) => (witness ? `${region} (witness)` : region));
+/** Number of the membership and its voters: `2: us, eu, ap (witness)`. */
+export function describeMembership({ number, voters }: Membership): string {
+  const names = voters.map(({ region, witness }) => (witness ? `${region} (witness)` : region));
   return `${number}: ${names.join(', ')}`;
 }

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { addWinsSet, counter, defineAtoll, entity } from '@atoll/schema';
 import { apiServerStartMillisMax, MemoryApiServers } from '@atoll/test/api/memory-api-servers.js';
-import { buildProgram } from '../program.js';
+import { buildCli } from '../cli.js';
 
 let servers: MemoryApiServers;
 let endpoint: string;
@@ -23,7 +23,7 @@ async function status(): Promise<string> {
     signalExitCode: () => undefined,
     onExit: () => undefined,
   };
-  await buildProgram(context).parseAsync(['status', '--endpoint', endpoint], { from: 'user' });
+  await buildCli(context).parseAsync(['status', '--endpoint', endpoint], { from: 'user' });
   return output;
 }
 

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { AtollError, NoResponse, RequestRefused } from '@atoll/client';
+import { AtollError, NoResponse, RequestRejected } from '@atoll/client';
 import {
   deploymentProblemOf,
   describeProcesses,
@@ -7,12 +7,12 @@ import {
   eventsNotReceived,
   incompatibilitiesOf,
   isConnecting,
-  isCutOff,
+  isPartitioned,
   isReplicating,
   problemsOf,
   processProblemsOf,
   readLinks,
-  readMembers,
+  readVoters,
   readShards,
   readTopology,
   unexplainedFailure,
@@ -23,7 +23,7 @@ import {
   type LinkInfo,
   type RegionClient,
   type ShardInfo,
-  type StrongMembers,
+  type VoterStatus,
   type Topology,
   type UnfinishedOperation,
 } from '@atoll/client/admin';
@@ -40,9 +40,9 @@ interface StatusFlags extends EndpointFlags {
 
 const watchIntervalMillis = 1_000;
 
-export function addStatusCommand(program: Command, invocation: Invocation): void {
+export function addStatusCommand(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
-    program.command('status').description('state of the regions and of the replication between them'),
+    cli.command('status').description('state of the regions and of the replication between them'),
     {
       withRegion: false,
     },
@@ -72,15 +72,15 @@ interface RunningStatus {
   readonly topology: Topology;
   readonly links: readonly LinkInfo[];
   /** `undefined` while the database of the region does not respond. */
-  readonly strong: StrongMembers | undefined;
+  readonly strong: VoterStatus | undefined;
   /** `undefined` likewise. */
   readonly shards: readonly ShardInfo[] | undefined;
 }
 interface DownStatus {
   readonly region: string;
   readonly up: false;
-  /** `refused`: it responds with an error, for example to a wrong token. */
-  readonly state: 'unreachable' | 'refused';
+  /** `rejected`: it responds with an error, for example to a wrong token. */
+  readonly state: 'unreachable' | 'rejected';
   readonly error: string;
   readonly exitCode: number;
 }
@@ -88,7 +88,7 @@ type RegionStatus =
   | DownStatus
   | (RunningStatus & {
       /** Regions that respond, but exchange no heartbeats with this one, in at least one direction. */
-      readonly cutOffFrom: readonly string[];
+      readonly partitionedFrom: readonly string[];
     });
 
 /** 0 only if everything is known, and works. Warnings do not count. */
@@ -97,7 +97,8 @@ function exitCodeFor(answers: readonly RegionStatus[]): number {
   const running = answers.filter((answer) => answer.up);
   const failed = answers.find((answer) => !answer.up);
   if (failed) return failed.exitCode;
-  if (running.some((answer) => isDown(answer) || answer.cutOffFrom.length > 0)) return exitCodes.unreachable;
+  if (running.some((answer) => isDown(answer) || answer.partitionedFrom.length > 0))
+    return exitCodes.unreachable;
   const isUnfinished =
     operationsOf(answers).some(({ harmful }) => harmful) ||
     running.some(({ topology }) => topology.state === 'joining');
@@ -145,15 +146,17 @@ function withContacts(answers: readonly (RunningStatus | DownStatus)[]): readonl
       // A region without shards receives no heartbeats.
       if (!answer.up || answer.topology.servedShards === 0) return [];
       return answer.links
-        .filter((link) => link.incompatibleVersion === null && isCutOff(answer.region, link, operations))
+        .filter((link) => link.incompatibleVersion === null && isPartitioned(answer.region, link, operations))
         .map((link) => pair(link, answer));
     }),
   );
   return answers.map((answer) => {
     if (!answer.up) return answer;
     const others = isDown(answer) ? [] : answer.links.filter((link) => !down.has(link.region));
-    const cutOff = others.filter((link) => silent.has(pair(link, answer)) || silent.has(pair(answer, link)));
-    return { ...answer, cutOffFrom: cutOff.map(({ region }) => region) };
+    const partitioned = others.filter(
+      (link) => silent.has(pair(link, answer)) || silent.has(pair(answer, link)),
+    );
+    return { ...answer, partitionedFrom: partitioned.map(({ region }) => region) };
   });
 }
 
@@ -170,19 +173,19 @@ async function statusOf(client: RegionClient): Promise<RunningStatus | DownStatu
     const [topology, links, strong, shards] = await Promise.all([
       readTopology(client),
       readLinks(client),
-      readMembers(client).catch(ignoreUnavailable),
+      readVoters(client).catch(ignoreUnavailable),
       readShards(client).catch(ignoreUnavailable),
     ]);
     return { region, up: true, topology, links, strong, shards };
   } catch (error) {
     if (!(error instanceof AtollError) || error.code === 'wrong_region') throw error;
-    const state = error instanceof NoResponse ? 'unreachable' : 'refused';
+    const state = error instanceof NoResponse ? 'unreachable' : 'rejected';
     return { region, up: false, state, error: error.message, exitCode: exitCodeOf(error) };
   }
 }
 
 function ignoreUnavailable(error: unknown): undefined {
-  if (error instanceof RequestRefused && error.code === 'unavailable') return undefined;
+  if (error instanceof RequestRejected && error.code === 'unavailable') return undefined;
   throw error;
 }
 
@@ -191,15 +194,15 @@ const unknown = '?';
 
 function regionRow(answer: RegionStatus): readonly string[] {
   if (!answer.up) return [answer.region, answer.state];
-  const { topology, strong, cutOffFrom } = answer;
+  const { topology, strong, partitionedFrom } = answer;
   const { isolated, clock, actor, servedShards, shards, processes, pending, quarantined } = topology;
   const state = [
     describeState(topology),
     ...(strong === undefined && topology.state === 'serving' ? ['its database does not respond'] : []),
     ...(isolated ? ['cannot reach its Kafka'] : []),
     ...(isConnecting(topology) ? ['still connects to its Kafka'] : []),
-    ...(cutOffFrom.length > 0 ? [`cut off from ${cutOffFrom.join(', ')}`] : []),
-    ...(clock.isTrusted ? [] : [`refuses writes: its clock is ${describeOffset(clock.disagreements)}`]),
+    ...(partitionedFrom.length > 0 ? [`partitioned from ${partitionedFrom.join(', ')}`] : []),
+    ...(clock.isTrusted ? [] : [`rejects writes: its clock is ${describeOffset(clock.disagreements)}`]),
   ].join(', ');
   const counts = [pending ?? unknown, quarantined ?? unknown].map(String);
   return [
@@ -216,9 +219,9 @@ function regionRow(answer: RegionStatus): readonly string[] {
 function notesOf(answer: RegionStatus): readonly string[] {
   if (!answer.up)
     return [
-      `${answer.region} ${answer.state === 'refused' ? 'refuses the request' : 'is unreachable'}: ${answer.error}`,
+      `${answer.region} ${answer.state === 'rejected' ? 'rejects the request' : 'is unreachable'}: ${answer.error}`,
     ];
-  const { region, topology, links, cutOffFrom } = answer;
+  const { region, topology, links, partitionedFrom } = answer;
   const { problem, problems, forks, stoppedStreams, indexes } = topology;
   const sentence = ({ text, detail }: HealthProblem): string =>
     detail === undefined ? text : `${text}: ${detail}`;
@@ -227,7 +230,7 @@ function notesOf(answer: RegionStatus): readonly string[] {
   const failed = links.filter(
     (link) =>
       unexplainedFailure(topology, link) !== null &&
-      [...cutOffFrom, ...topology.waitsFor].includes(link.region),
+      [...partitionedFrom, ...topology.waitsFor].includes(link.region),
   );
   return [
     ...(problem === null ? [] : [`${region} is not ready: ${problem}`]),
@@ -256,14 +259,14 @@ function show(answers: readonly RegionStatus[], output: Output): void {
   });
   for (const note of answers.flatMap(notesOf)) output.say(`\n${note}`);
   for (const operation of operationsOf(answers)) showOperation(operation, output);
-  const members = answers.flatMap((answer) =>
+  const voters = answers.flatMap((answer) =>
     answer.up && answer.strong !== undefined ? [{ topology: answer.topology, strong: answer.strong }] : [],
   );
-  if (members.some(({ strong }) => strong.shards.some(({ promised }) => promised !== ''))) {
+  if (voters.some(({ strong }) => strong.shards.some(({ promised }) => promised !== ''))) {
     output.say();
     output.table({
-      columns: ['region', 'members of strong shards', 'leader of', 'epochs', 'leaving members'],
-      rows: members.map(({ topology, strong }) => strongRow(strong, topology)),
+      columns: ['region', 'voters of strong shards', 'leader of', 'epochs', 'leaving voters'],
+      rows: voters.map(({ topology, strong }) => strongRow(strong, topology)),
     });
   }
   const topologies = topologiesOf(answers);
@@ -335,7 +338,7 @@ function describeHeartbeat({ lastHeartbeatMillisAgo: ago }: LinkInfo): string {
 
 /** Epochs are shown with the number of shards in each: `2.1 × 3`. */
 function strongRow(
-  { shards, former, ...membership }: StrongMembers,
+  { shards, former, ...membership }: VoterStatus,
   { region, shards: all }: Topology,
 ): readonly string[] {
   const epochs = new Map<string, number>();

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { NoResponse, RequestRefused } from '@atoll/client';
+import { NoResponse, RequestRejected } from '@atoll/client';
 import { readDiscarded, readQuarantine, readShards, type RegionClient } from '@atoll/client/admin';
 import type { EntityRef, HistoryEntry, HistoryPage } from '@atoll/api/types.js';
 import { parseDot } from '@atoll/core/clocks/dot.js';
@@ -29,9 +29,9 @@ const finalStates: ReadonlySet<EventPlace['state']> = new Set([
   'erased',
 ]);
 
-export function addTraceCommand(program: Command, invocation: Invocation): void {
+export function addTraceCommand(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
-    program
+    cli
       .command('trace')
       .description('state of one event in every region')
       .argument('<event>', 'the dot of an event (us~1:7:42), or a mutation id'),
@@ -86,17 +86,17 @@ async function dotsOf(
   let entity: EntityRef | undefined;
   for (const region of regions) {
     try {
-      const { type, id, copies } = await region.writeStatus(mutationId);
+      const { type, id, attempts } = await region.writeStatus(mutationId);
       entity = { type, id };
-      for (const { dot } of copies) dots.add(dot);
+      for (const { dot } of attempts) dots.add(dot);
     } catch (error) {
-      const unknownHere = error instanceof RequestRefused && error.code === 'write_not_found';
+      const unknownHere = error instanceof RequestRejected && error.code === 'write_not_found';
       if (!unknownHere && !(error instanceof NoResponse)) throw error;
     }
   }
   if (entity !== undefined) return { dots: [...dots].toSorted(), entity };
   throw new CommandFailed(
-    exitCodes.refused,
+    exitCodes.rejected,
     `${mutationId} is neither a dot such as us~1:7:42 nor the mutation id of a write that a reachable region has stored`,
   );
 }

@@ -12,8 +12,8 @@ interface MoveFlags extends EndpointFlags {
   readonly maxWait: number;
 }
 
-export function addTypeCommands(program: Command, invocation: Invocation): void {
-  const type = program.command('type').description('consistency of entity types: eventual or strong');
+export function addTypeCommands(cli: Command, invocation: Invocation): void {
+  const type = cli.command('type').description('consistency of entity types: eventual or strong');
   addEndpointOptions(
     type.command('status').description('consistency of each type, and the changes in progress'),
   ).action((flags: EndpointFlags) =>

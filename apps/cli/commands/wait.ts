@@ -8,8 +8,8 @@ interface WaitFlags extends EndpointFlags {
   readonly maxWait: number;
 }
 
-export function addWaitCommand(program: Command, invocation: Invocation): void {
-  addEndpointOptions(program.command('wait').description('wait for a state of all regions'), {
+export function addWaitCommand(cli: Command, invocation: Invocation): void {
+  addEndpointOptions(cli.command('wait').description('wait for a state of all regions'), {
     withRegion: false,
   })
     .requiredOption('--converged', 'every region has everything that any region has stored by now')

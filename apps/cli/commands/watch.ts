@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { NoResponse } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
-import type { Notice } from '@atoll/api/types.js';
+import type { ChangeNotification } from '@atoll/api/types.js';
 import { exitCodes } from '../terminal/exit.js';
 import { pause, type Output } from '../terminal/output.js';
 import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
@@ -16,8 +16,8 @@ interface WatchFlags extends EndpointFlags {
 
 const reconnectDelayMillis = 1_000;
 
-export function addWatchCommand(program: Command, invocation: Invocation): void {
-  addEndpointOptions(program.command('watch').description('follow the changes in a region until Ctrl-C'))
+export function addWatchCommand(cli: Command, invocation: Invocation): void {
+  addEndpointOptions(cli.command('watch').description('follow the changes in a region until Ctrl-C'))
     .option('--type <type>', 'only entities of this type')
     .option('--id <id>', 'only the entity with this id; needs --type')
     .option(
@@ -45,10 +45,10 @@ async function watch(region: RegionClient, flags: WatchFlags, output: Output): P
       hasConnected = true;
       after ??= feed.start;
       readerGone.addEventListener('abort', () => feed.stop(), { once: true });
-      for await (const notice of feed) {
-        after = notice.position;
+      for await (const notification of feed) {
+        after = notification.position;
         remaining -= 1;
-        output.each(notice, () => output.say(lineOf(notice)));
+        output.each(notification, () => output.say(lineOf(notification)));
         if (!wantsMore()) break;
       }
     } catch (error) {
@@ -59,7 +59,7 @@ async function watch(region: RegionClient, flags: WatchFlags, output: Output): P
 }
 
 /** `09:41:07.123  remote   cart/42  {"coupon":"SPRING"}  us~1:4:7` */
-function lineOf({ time, cause, type, id, value, dot }: Notice): string {
+function lineOf({ time, cause, type, id, value, dot }: ChangeNotification): string {
   const at = new Date(time.wallMillis).toISOString().slice(11, 23);
   const shown = value === null ? 'deleted' : JSON.stringify(value);
   return `${at}  ${cause.padEnd(8)}  ${type}/${id.replaceAll('\n', ' ')}  ${shown}  ${dot}`;

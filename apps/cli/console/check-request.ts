@@ -3,24 +3,24 @@ import type { IncomingMessage } from 'node:http';
 const loopbackNames = new Set(['127.0.0.1', 'localhost', '[::1]']);
 
 /**
- * Why a request does not come from a page of this server, as a sentence; `undefined` if it does.
+ * Why a request does not come from the console of this server, as a sentence; `undefined` if it does.
  *
- * A page of another site can send requests to this machine, also under a name of its own that it lets point here. The port is not
+ * Another site can send requests to this machine, also under a name of its own that it lets point here. The port is not
  * compared: a tunnel can lead here from another one.
  *
- * @param isPage other sites may link to a page, which has no data yet
+ * @param isScreen other sites may link to a screen, which has no data yet
  */
 export function findForeignOrigin(
   { headers }: IncomingMessage,
-  { isPage }: { readonly isPage: boolean },
+  { isScreen }: { readonly isScreen: boolean },
 ): string | undefined {
   const host = headers.host ?? '';
   const name = URL.parse(`http://${host}`)?.hostname ?? '';
   if (!loopbackNames.has(name)) return 'The console answers only requests to 127.0.0.1 or localhost.';
   const { origin, 'sec-fetch-site': site } = headers;
-  // A page on another port of this machine is `same-site`.
+  // A site on another port of this machine is `same-site`.
   const isForeign =
     (origin !== undefined && origin !== `http://${host}`) ||
-    (!isPage && (site === 'cross-site' || site === 'same-site'));
-  return isForeign ? 'The console answers no requests of other pages.' : undefined;
+    (!isScreen && (site === 'cross-site' || site === 'same-site'));
+  return isForeign ? 'The console answers no requests of other sites.' : undefined;
 }

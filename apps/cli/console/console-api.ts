@@ -1,7 +1,7 @@
-import type { Notice } from '@atoll/api/types.js';
+import type { ChangeNotification } from '@atoll/api/types.js';
 
 /**
- * What the pages of the console ask of the program that serves them, below `/api`:
+ * What the screens of the console ask of the CLI that serves them, below `/api`:
  *
  * - `GET info`: `ConsoleInfo`
  * - `regions/<region>/v1/…`: the same request to that region
@@ -14,7 +14,7 @@ export interface ConsoleInfo {
   readonly regions: readonly string[];
   /** Whether the regions run on this machine, with links that can be cut. */
   readonly isDevelopment: boolean;
-  /** The process that serves these pages, and runs the development stack if there is one. */
+  /** The process that serves the console, and runs the development stack if there is one. */
   readonly pid: number;
   /** Processes of a development stack; empty for deployed regions. */
   readonly processes: readonly ProcessAddresses[];
@@ -39,10 +39,10 @@ export interface RegionContact {
 /** A change that was applied in a region. */
 export interface RegionChange {
   readonly region: string;
-  readonly notice: Notice;
+  readonly notification: ChangeNotification;
 }
 
-/** The regions have started with a changed declaration. */
+/** The regions have started with a changed schema. */
 export interface TypesChange {
   /** Number of changes since the start of the stack. */
   readonly revision: number;
@@ -66,6 +66,6 @@ export interface LinksState {
   readonly inUse: string | null;
 }
 
-/** Without `between`: all links. `isSlow`: a delay that a person can follow, instead of the real one. */
+/** Without `between`: all links. `isSlow`: a delay that a user can follow, instead of the real one. */
 export type LinksChange =
   { readonly isCut: boolean; readonly between?: RegionPair } | { readonly isSlow: boolean };

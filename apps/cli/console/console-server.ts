@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { bodyBytesMax, feedHeartbeatMillis, maxWaitMillisMax } from '@atoll/api/limits.js';
 import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError } from '@atoll/client';
-import { createRegionClient, type ExpectedSystem, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, type ExpectedDeployment, type RegionClient } from '@atoll/client/admin';
 import { connectHttp, type HttpCall, type HttpConnection } from '@atoll/client/internal';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { checkKey } from './check-key.js';
@@ -18,13 +18,13 @@ import { followRegions } from './follow-regions.js';
 /** A region whose requests the console forwards. */
 export interface ConsoleRegion {
   readonly region: string;
-  readonly system?: ExpectedSystem;
+  readonly deployment?: ExpectedDeployment;
   readonly url: string;
   /** Added to every request. The browser never gets it. */
   readonly token?: string | undefined;
 }
 
-/** The links of a development stack, as the visitors of the pages change them. */
+/** The links of a development stack, as the visitors of the console change them. */
 export interface VisitorLinks {
   /** Calls `listen` with the present state and after each change, until the returned function is called. */
   watch(listen: (state: LinksState) => void): () => void;
@@ -46,15 +46,15 @@ export interface ConsoleOptions {
 
 export interface ConsoleServer {
   readonly url: string;
-  /** Makes the open pages read the entity types again. */
+  /** Makes the open tabs read the entity types again. */
   readonly typesChanged: () => void;
   close(): Promise<void>;
 }
 
-/** `scripts/build-pages.mjs` puts the pages there. They are built files, also when this process runs from source. */
-const pagesFolder = join(
+/** `scripts/build-console.mjs` puts the console there. These are built files, also when this process runs from source. */
+const webFolder = join(
   dirname(createRequire(import.meta.url).resolve('@atoll/cli/package.json')),
-  ...['dist', 'pages'],
+  ...['dist', 'web'],
 );
 const contentTypes: Readonly<Record<string, string>> = {
   'index.html': 'text/html; charset=utf-8',
@@ -72,7 +72,7 @@ const securityHeaders = {
   'cache-control': 'no-store',
 };
 
-/** Headers of a request that the region gets, and headers of its response that the page gets. */
+/** Headers of a request that the region gets, and headers of its response that the browser gets. */
 const requestHeaders = [
   'idempotency-key',
   'if-match',
@@ -83,15 +83,15 @@ const requestHeaders = [
 const responseHeaders = ['content-type', 'etag', 'retry-after'];
 
 /**
- * Time for a response, in addition to the wait in the region that the page asks for. Browsers open only six connections, so requests
+ * Time for a response, in addition to the wait in the region that the browser asks for. Browsers open only six connections, so requests
  * to a silent region must not hold them for long.
  */
 const responseMillisMax = 10_000;
 
-/** A page that leaves more of its changes unread is disconnected. When it connects again, it reads the entities again. */
+/** A browser that leaves more of its changes unread is disconnected. When it connects again, it reads the entities again. */
 const unreadBytesMax = 1024 * 1024;
 
-/** Serves the pages of the console on the loopback address, and forwards their requests to the regions. */
+/** Serves the files of the console on the loopback address, and forwards its requests to the regions. */
 export async function serveConsole(options: ConsoleOptions): Promise<ConsoleServer> {
   const requests = new ConsoleRequests(options);
   const server = createServer((request, response) => void requests.respond(request, response));
@@ -111,7 +111,7 @@ export async function serveConsole(options: ConsoleOptions): Promise<ConsoleServ
 }
 
 /** An error with a response of its own. */
-class Refusal extends Error {
+class ConsoleRejection extends Error {
   constructor(
     readonly status: number,
     readonly code: string,
@@ -130,13 +130,13 @@ class ConsoleRequests {
   constructor(private readonly options: ConsoleOptions) {
     const { regions } = options;
     this.connections = new Map(
-      regions.map(({ region, system = {}, url, token }) => [
+      regions.map(({ region, deployment = {}, url, token }) => [
         region,
-        connectHttp(url, token, `${region} at ${url}`, { region, system }),
+        connectHttp(url, token, `${region} at ${url}`, { region, deployment }),
       ]),
     );
-    this.clients = regions.map(({ region, system = {}, url, token }) =>
-      createRegionClient({ region, system, url, ...(token === undefined ? {} : { token }) }),
+    this.clients = regions.map(({ region, deployment = {}, url, token }) =>
+      createRegionClient({ region, deployment, url, ...(token === undefined ? {} : { token }) }),
     );
   }
 
@@ -156,7 +156,7 @@ class ConsoleRequests {
       await this.route(request, response);
     } catch (error) {
       const message = error instanceof Error ? error.message : String(error);
-      const { status, code } = error instanceof Refusal ? error : { status: 500, code: 'internal' };
+      const { status, code } = error instanceof ConsoleRejection ? error : { status: 500, code: 'internal' };
       if (response.headersSent) response.destroy();
       else respondJson(response, status, { status, code, title: message, detail: message, retryable: false });
     }
@@ -166,12 +166,12 @@ class ConsoleRequests {
     const { method = 'GET', url = '/' } = request;
     const { pathname, search, searchParams } = new URL(url, 'http://console');
     const [, api, name = '', region = '', ...rest] = pathname.split('/');
-    const isPage = api !== 'api';
-    const foreign = findForeignOrigin(request, { isPage });
-    if (foreign !== undefined) throw new Refusal(403, 'permission_denied', foreign);
+    const isScreen = api !== 'api';
+    const foreign = findForeignOrigin(request, { isScreen });
+    if (foreign !== undefined) throw new ConsoleRejection(403, 'permission_denied', foreign);
     const { key } = this.options;
     if (key !== undefined && !checkKey(key, request, response)) return;
-    if (isPage) return this.sendFile(method, pathname.slice(1), response);
+    if (isScreen) return this.sendFile(method, pathname.slice(1), response);
     if (name === 'regions') return this.forward(request, region, `/${rest.join('/')}${search}`, response);
     switch (`${method} ${name}`) {
       case 'GET info': {
@@ -190,16 +190,16 @@ class ConsoleRequests {
       case 'POST links':
         return this.changeLinks(readLinksChange(await readBody(request)), response);
       default:
-        throw new Refusal(404, 'not_found', `The console has no ${method} ${pathname}.`);
+        throw new ConsoleRejection(404, 'not_found', `The console has no ${method} ${pathname}.`);
     }
   }
 
-  /** A path without a file is a page, which the script shows. */
+  /** A path without a file is a screen, which the script shows. */
   private async sendFile(method: string, path: string, response: ServerResponse): Promise<void> {
     if (method !== 'GET' && method !== 'HEAD')
-      throw new Refusal(405, 'not_found', 'A page can only be read.');
+      throw new ConsoleRejection(405, 'not_found', 'The files of the console are read-only.');
     const file = Object.hasOwn(contentTypes, path) ? path : 'index.html';
-    const content = await readFile(join(pagesFolder, file));
+    const content = await readFile(join(webFolder, file));
     response.writeHead(200, { 'content-type': contentTypes[file] }).end(content);
   }
 
@@ -211,7 +211,7 @@ class ConsoleRequests {
   ): Promise<void> {
     const connection = this.connections.get(region);
     if (connection === undefined || !path.startsWith('/v1/')) {
-      throw new Refusal(404, 'not_found', `There is no ${path} of a region ${region}.`);
+      throw new ConsoleRejection(404, 'not_found', `There is no ${path} of a region ${region}.`);
     }
     const body = await readBody(request);
     const waitMillis = Math.min(Number(request.headers['atoll-max-wait']) || 0, maxWaitMillisMax);
@@ -226,7 +226,7 @@ class ConsoleRequests {
       response.writeHead(found.status, choose(found.headers, responseHeaders)).end(found.text);
     } catch (error) {
       if (!(error instanceof AtollError)) throw error;
-      throw new Refusal(502, error.code, error.message);
+      throw new ConsoleRejection(502, error.code, error.message);
     }
   }
 
@@ -241,7 +241,7 @@ class ConsoleRequests {
     const heartbeat = setInterval(() => response.write(': idle\n\n'), feedHeartbeatMillis);
     const unwatch = this.options.links?.watch((state) => send('links', state));
     const sendTypes = (): void => send('types', { revision: this.typesRevision } satisfies TypesChange);
-    // The page may have missed a change between two connections.
+    // The browser may have missed a change between two connections.
     if (this.typesRevision > 0) sendTypes();
     this.events.on('types', sendTypes);
     try {
@@ -265,9 +265,9 @@ class ConsoleRequests {
   private async changeLinks(change: LinksChange, response: ServerResponse): Promise<void> {
     const { links } = this.options;
     if (links === undefined)
-      throw new Refusal(404, 'not_found', 'Only links of a development stack can be changed.');
+      throw new ConsoleRejection(404, 'not_found', 'Only links of a development stack can be changed.');
     await links.change(change).catch((error: Error) => {
-      throw new Refusal(409, 'in_use', error.message);
+      throw new ConsoleRejection(409, 'in_use', error.message);
     });
     response.writeHead(204).end();
   }
@@ -291,14 +291,14 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
   let length = 0;
   for await (const chunk of request as AsyncIterable<Buffer>) {
     length += chunk.length;
-    if (length > bodyBytesMax) throw new Refusal(413, 'too_large', 'The request is too long.');
+    if (length > bodyBytesMax) throw new ConsoleRejection(413, 'too_large', 'The request is too long.');
     chunks.push(chunk);
   }
   if (length === 0) return undefined;
   try {
     return parseJson(Buffer.concat(chunks).toString('utf8'));
   } catch {
-    throw new Refusal(400, 'invalid_request', 'The body is not JSON.');
+    throw new ConsoleRejection(400, 'invalid_request', 'The body is not JSON.');
   }
 }
 
@@ -310,12 +310,17 @@ function readLinksChange(body: unknown): LinksChange {
   if (typeof isCut === 'boolean' && typeof one === 'string' && typeof other === 'string') {
     return { isCut, between: [one, other] };
   }
-  throw new Refusal(400, 'invalid_request', 'Send {"isCut":true,"between":["us","eu"]} or {"isSlow":true}.');
+  throw new ConsoleRejection(
+    400,
+    'invalid_request',
+    'Send {"isCut":true,"between":["us","eu"]} or {"isSlow":true}.',
+  );
 }
 
 /** `cart/42` */
 function readEntityRef(text: string): EntityRef {
   const cut = text.indexOf('/');
-  if (cut < 1) throw new Refusal(400, 'invalid_request', 'An entity is type/id, for example cart/42.');
+  if (cut < 1)
+    throw new ConsoleRejection(400, 'invalid_request', 'An entity is type/id, for example cart/42.');
   return { type: text.slice(0, cut), id: text.slice(cut + 1) };
 }

@@ -27,13 +27,13 @@ export async function followRegions(
         const feed = await client.changes({ ...entity, after }, { signal });
         after ??= feed.start;
         onContact({ region, isFollowed: true });
-        for await (const notice of feed) {
-          after = notice.position;
-          onChange({ region, notice });
+        for await (const notification of feed) {
+          after = notification.position;
+          onChange({ region, notification });
         }
       } catch (error) {
         if (!(error instanceof AtollError)) throw error;
-        // Pages read their entities again at the next contact.
+        // Open tabs read their entities again at the next contact.
         if (error.code === 'position_expired') after = undefined;
       }
       if (signal.aborted) return;

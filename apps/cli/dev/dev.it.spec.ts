@@ -51,12 +51,12 @@ const text = { '~standard': { version: 1, vendor: 'test', validate } } as const;
 export const fields = { coupon: lastWriterWins(text), ${fields} };
 `;
 
-let program: ChildProcess;
+let cli: ChildProcess;
 let printed = '';
 let client: RegionClient;
 let inspector: string;
 
-/** Waits until the program has printed this, from the offset on, and returns the first group. */
+/** Waits until the CLI has printed this, from the offset on, and returns the first group. */
 async function found(pattern: RegExp, from = 0, timeout = waitMillisMax): Promise<string> {
   await vi.waitFor(() => expect(printed.slice(from)).toMatch(pattern), { timeout, interval: 20 });
   return pattern.exec(printed.slice(from))?.[1] ?? '';
@@ -83,11 +83,11 @@ beforeAll(async () => {
   save(config, configText());
   save(fieldsFile, fieldsText('size: lastWriterWins()'));
   const args = ['dev', '--regions', 'us', '--port-base', '0', '--inspect', 'us'];
-  program = spawn(process.execPath, [join(repositoryRoot, 'apps/cli/bin/atoll.js'), ...args], {
+  cli = spawn(process.execPath, [join(repositoryRoot, 'apps/cli/bin/atoll.js'), ...args], {
     cwd: directory,
     stdio: ['ignore', 'pipe', 'pipe'],
   });
-  for (const stream of [program.stdout, program.stderr])
+  for (const stream of [cli.stdout, cli.stderr])
     stream?.setEncoding('utf8').on('data', (part: string) => (printed += part));
   await found(/^Watching .*atoll\.config\.ts|^error/m, 0, startMillisMax);
   inspector = await found(/^debug (127\.0\.0\.1:\d+) .* us-1$/m);
@@ -97,7 +97,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   client?.close();
-  if (program?.kill('SIGTERM')) await once(program, 'exit');
+  if (cli?.kill('SIGTERM')) await once(cli, 'exit');
   rmSync(directory, { recursive: true });
 });
 
@@ -107,24 +107,24 @@ describe('a region with --inspect', () => {
       .split('\n')
       .findIndex((line) => line.includes(text)) + 1;
 
-  it('stops at breakpoints in the sources of Atoll and of the declaration, and continues after its leases have expired', async () => {
+  it('stops at breakpoints in the sources of Atoll and of the schema, and continues after its leases have expired', async () => {
     const handler = join(repositoryRoot, 'libs/engine/writes/command-handler.ts');
     const inAtoll = { path: handler, line: lineOf(handler, 'const answer = new Answer(') };
-    const inDeclaration = { path: fieldsFile, line: lineOf(fieldsFile, 'return { value') };
+    const inSchema = { path: fieldsFile, line: lineOf(fieldsFile, 'return { value') };
     const database = new pg.Client(await found(/(postgres:\/\/\S+)/));
     await database.connect();
     onTestFinished(() => database.end());
     const session = await attachDebugger(inspector);
     onTestFinished(() => session.close());
 
-    await session.setBreakpoint(inDeclaration);
+    await session.setBreakpoint(inSchema);
     await session.setBreakpoint(inAtoll);
     // Its deadline may pass meanwhile.
     const write = set('coupon', 'SPRING').catch(() => undefined);
     expect(await session.paused()).toEqual(inAtoll);
     expect(await session.evaluate('command.entity.id')).toBe('42');
     await session.resume();
-    expect(await session.paused()).toEqual(inDeclaration);
+    expect(await session.paused()).toEqual(inSchema);
     expect(await session.evaluate('value')).toBe('SPRING');
     const leased = 'select from atoll.shard_owner where lease_until > clock_timestamp()';
     await expect.poll(async () => (await database.query(leased)).rowCount).toBe(0);
@@ -138,14 +138,14 @@ describe('a region with --inspect', () => {
   });
 });
 
-describe('a changed declaration', () => {
-  const ready = /^The regions are ready with the changed declaration: (.*)$/m;
-  const kept = /^error: ([^]*)\nThe regions keep the earlier declaration/m;
+describe('a changed schema', () => {
+  const ready = /^The regions are ready with the changed schema: (.*)$/m;
+  const kept = /^error: ([^]*)\nThe regions keep the earlier schema/m;
 
   it('that does not load, or cannot read the stored events, is reported while the regions continue', async () => {
     const before = await processId();
     expect(await saveAndFind(fieldsFile, '\nconst a: = 1;', kept)).toBe(
-      `the declaration ${config} does not load: ${fieldsFile}:2: Unexpected token`,
+      `the schema ${config} does not load: ${fieldsFile}:2: Unexpected token`,
     );
     expect(await saveAndFind(fieldsFile, fieldsText('size: counter()'), kept)).toMatch(
       /cart\.size was .* and is counter.*declare a new field\nUndo this change/,
@@ -178,7 +178,7 @@ describe('a changed declaration', () => {
     await set('colour', 'blue');
   });
 
-  it('reaches an open page of the console, as soon as a missing import exists', async (context) => {
+  it('reaches an open tab of the console, as soon as a missing import exists', async (context) => {
     const executablePath = await requiredProgram(context, 'chromium');
     const browser = await chromium.launch({
       executablePath,

@@ -11,12 +11,12 @@ import { readNames } from '../commands/invocation.js';
 import { serveConsole } from '../console/console-server.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
-import { loadDeclaration, requireDeclaration } from './declaration.js';
+import { loadSchema, requireSchema } from './schema.js';
 import { regionProgram } from './programs.js';
 import { SourceFiles } from './source-files.js';
 import { suggestChange } from './suggestions.js';
 import { StackLinks } from './visitor-links.js';
-import { watchDeclaration } from './watch-declaration.js';
+import { watchSchema } from './watch-schema.js';
 
 /** The flags of `addDevOptions`. */
 export interface DevFlags {
@@ -25,7 +25,7 @@ export interface DevFlags {
   readonly persist?: string;
   readonly portBase: number;
   readonly processes: number;
-  readonly balancer?: boolean;
+  readonly loadBalancer?: boolean;
   readonly standbys: Standbys;
   readonly config?: string;
   readonly inspect?: string;
@@ -41,14 +41,14 @@ export interface DevRegions extends RunningRegions {
 
 export interface DevContext {
   readonly output: Output;
-  readonly programName: string;
-  /** Path of the declaration that is used without `--config`. */
-  readonly defaultDeclaration?: string | undefined;
+  readonly cliName: string;
+  /** Path of the schema that is used without `--config`. */
+  readonly defaultSchema?: string | undefined;
   /** Runs when all regions are ready. Returns whether it succeeded. */
   readonly onReady?: (regions: DevRegions, startSeconds: number) => Promise<boolean>;
-  /** Asks for Enter before `onReady`, if there is a terminal and the program goes on afterwards. The text says what will happen. */
+  /** Asks for Enter before `onReady`, if there is a terminal and the CLI goes on afterwards. The text says what will happen. */
   readonly askBefore?: string | undefined;
-  /** Commands that show something in the data, without the program's name. Default: a change of a declared type, and its read. */
+  /** Commands that show something in the data, without the CLI's name. Default: a change of a declared type, and its read. */
   readonly examples?: readonly string[] | undefined;
 }
 
@@ -62,10 +62,10 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   }
   // Wrong arguments are reported before anything is started.
   const persist = flags.persist === undefined ? {} : { persist: persistDirectory(flags.persist) };
-  const path = requireDeclaration(flags.config ?? context.defaultDeclaration);
+  const path = requireSchema(flags.config ?? context.defaultSchema);
   const files = new SourceFiles();
   const forDebugger = flags.inspect !== undefined;
-  const declaration = await loadDeclaration(path, { files, forDebugger });
+  const schema = await loadSchema(path, { files, forDebugger });
 
   if (flags.untilStdinEnds === true) stopWhenInputEnds();
   // With free ports, the command is known only after the start.
@@ -79,10 +79,10 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
     portBase: flags.portBase,
     ...persist,
     processesPerRegion: flags.processes,
-    hasBalancers: flags.balancer === true,
+    hasLoadBalancers: flags.loadBalancer === true,
     standbys: flags.standbys,
     program: regionProgram,
-    declaration: declaration.module,
+    schema: schema.module,
     inspect: flags.inspect,
     onStep: print,
   });
@@ -90,31 +90,31 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   try {
     const startSeconds = (performance.now() - startedAt) / 1000;
     const links = new StackLinks(running.stack);
-    const page = await serveConsole({
+    const consoleServer = await serveConsole({
       port: running.stack.descriptor.portBase,
       regions: regions.clients,
       links,
       processes: running.processes.map(({ region, name, httpUrl, grpcAddress }) => {
         const { postgresUrl, kafkaBrokers } = running.stack.region(region);
-        // Without user and password: every user of this machine can open the page.
+        // Without user and password: every user of this machine can open the console.
         const { host, pathname } = new URL(postgresUrl);
         return { name, httpUrl, grpcAddress, postgres: `${host}${pathname}`, kafka: kafkaBrokers.join() };
       }),
     });
     print('all regions are ready', 0);
-    const addresses = addressesOf(regions, page.url, flags);
+    const addresses = addressesOf(regions, consoleServer.url, flags);
     const show = (): void => showAddresses(addresses, output);
     if (onReady === undefined) output.answer(addresses, show);
     else show();
     if (flags.watch && flags.once !== true) {
-      void watchDeclaration({
+      void watchSchema({
         path,
         forDebugger,
-        first: { declaration, files },
+        first: { schema, files },
         regions,
         persist: persist.persist,
         output,
-        onRestarted: page.typesChanged,
+        onRestarted: consoleServer.typesChanged,
       });
     }
     if (context.askBefore !== undefined && flags.once !== true) await askForEnter(context.askBefore, output);
@@ -122,18 +122,18 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       onReady && (await links.reserve('The tour runs in the terminal, and cuts the links itself.'));
     const passed = await onReady?.(regions, startSeconds).catch((error: unknown) => {
       if (flags.once === true || regions.stopping.aborted) throw error;
-      // A breakpoint or a changed declaration interrupts the tour. The regions continue.
+      // A breakpoint or a changed schema interrupts the tour. The regions continue.
       output.warn(`\nThe tour has ended early: ${String(error)}`);
       return false;
     });
     await release?.();
     if (flags.once !== true) {
       const names = running.stack.regions.map(({ region }) => region);
-      showSuggestions(regions, context, context.examples ?? (await suggestChange(declaration.types, names)));
+      showSuggestions(regions, context, context.examples ?? (await suggestChange(schema.types, names)));
       // A signal stops the stack and ends this process.
       await new Promise(() => undefined);
     }
-    await page.close();
+    await consoleServer.close();
     return passed === false ? exitCodes.failedCheck : exitCodes.ok;
   } finally {
     for (const client of regions.clients) client.close();
@@ -184,8 +184,8 @@ interface Addresses {
     readonly postgresUrl: string;
     readonly kafkaBrokers: string;
   })[];
-  /** With `--balancer`: the two base URLs of each region. */
-  readonly balancers: readonly {
+  /** With `--load-balancer`: the two base URLs of each region. */
+  readonly loadBalancers: readonly {
     readonly region: string;
     readonly clientUrl: string;
     readonly adminUrl: string;
@@ -200,15 +200,15 @@ function addressesOf({ stack, processes }: DevRegions, console: string, flags: D
     const { postgresUrl, kafkaBrokers } = stack.region(region);
     return { region, name, httpUrl, grpcAddress, inspector, postgresUrl, kafkaBrokers: kafkaBrokers.join() };
   });
-  const balancers = (flags.balancer === true ? stack.regions : []).map(({ region, ports }) => ({
+  const loadBalancers = (flags.loadBalancer === true ? stack.regions : []).map(({ region, ports }) => ({
     region,
     clientUrl: `http://127.0.0.1:${ports.readyHttp}`,
     adminUrl: `http://127.0.0.1:${ports.http}`,
   }));
-  return { portBase, regions, balancers, console, logDirectory };
+  return { portBase, regions, loadBalancers, console, logDirectory };
 }
 
-function showAddresses({ regions, balancers, console, logDirectory }: Addresses, output: Output): void {
+function showAddresses({ regions, loadBalancers, console, logDirectory }: Addresses, output: Output): void {
   output.say();
   output.table({
     columns: ['region', 'HTTP', 'gRPC', 'Postgres', 'Kafka'],
@@ -216,11 +216,11 @@ function showAddresses({ regions, balancers, console, logDirectory }: Addresses,
       ...[name, httpUrl, grpcAddress, postgresUrl, kafkaBrokers],
     ]),
   });
-  if (balancers.length > 0) {
+  if (loadBalancers.length > 0) {
     output.say();
     output.table({
-      columns: ['balancer', 'client address', 'admin address'],
-      rows: balancers.map(({ region, clientUrl, adminUrl }) => [region, clientUrl, adminUrl]),
+      columns: ['load balancer', 'client address', 'admin address'],
+      rows: loadBalancers.map(({ region, clientUrl, adminUrl }) => [region, clientUrl, adminUrl]),
     });
   }
   output.say(`\nPlay  ${console}  cut the links between the regions, and see what becomes of the data`);
@@ -233,7 +233,7 @@ function showAddresses({ regions, balancers, console, logDirectory }: Addresses,
 
 function showSuggestions(
   { stack }: DevRegions,
-  { output, programName }: DevContext,
+  { output, cliName }: DevContext,
   examples: readonly string[],
 ): void {
   const { portBase } = stack.descriptor;
@@ -242,16 +242,16 @@ function showSuggestions(
   const faults = [`link cut ${first}`, 'link heal', `region kill ${first}`, `region start ${first}`];
   output.say('\nTry in another terminal:');
   for (const command of ['status', 'watch', ...examples, ...faults]) {
-    output.say(`  ${programName} ${command}${options}`);
+    output.say(`  ${cliName} ${command}${options}`);
   }
-  output.say(`\nEverything runs until Ctrl-C, or \`${stopCommand({ programName }, { portBase })}\`.`);
+  output.say(`\nEverything runs until Ctrl-C, or \`${stopCommand({ cliName }, { portBase })}\`.`);
 }
 
 function stopCommand(
-  { programName }: Pick<DevContext, 'programName'>,
+  { cliName }: Pick<DevContext, 'cliName'>,
   { portBase }: Pick<DevFlags, 'portBase'>,
 ): string {
-  return `${programName} dev stop${portBaseOption(portBase)}`;
+  return `${cliName} dev stop${portBaseOption(portBase)}`;
 }
 
 function portBaseOption(portBase: number): string {

@@ -11,7 +11,7 @@ import { findStack } from '@atoll/devstack/stack.js';
 import { readNames } from '../commands/invocation.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
-import { findDeclaration, loadDeclaration, namesOf } from './declaration.js';
+import { findSchema, loadSchema, namesOf } from './schema.js';
 
 export interface DoctorFlags {
   readonly portBase: number;
@@ -35,9 +35,9 @@ const diskBytesMin = 3 * gibibyte;
 export async function runDoctor(
   flags: DoctorFlags,
   output: Output,
-  defaultDeclaration: string | undefined,
+  defaultSchema: string | undefined,
 ): Promise<number> {
-  // Arguments that `dev` refuses are refused here too.
+  // Arguments that `dev` rejects are rejected here too.
   const { regions, portBase } = resolveStackOptions({
     regions: readNames(flags.regions),
     portBase: flags.portBase,
@@ -52,7 +52,7 @@ export async function runDoctor(
     // A running stack uses the ports itself.
     ...(stack.result === 'ok' ? [] : [await checkPorts(regions, portBase)]),
     stack,
-    await checkDeclaration(findDeclaration(flags.config ?? defaultDeclaration)),
+    await checkSchema(findSchema(flags.config ?? defaultSchema)),
   ];
   const healthy = checks.every(({ result }) => result !== 'failed');
   output.answer({ healthy, checks }, () =>
@@ -144,13 +144,13 @@ async function checkStack(portBase: number): Promise<Check> {
   }
 }
 
-async function checkDeclaration(path: string | undefined): Promise<Check> {
+async function checkSchema(path: string | undefined): Promise<Check> {
   const name = 'entity types';
   if (path === undefined) {
     return { name, result: 'warning', found: `no atoll.config.ts in ${process.cwd()}, and no --config` };
   }
   try {
-    return { name, result: 'ok', found: namesOf(await loadDeclaration(path)) };
+    return { name, result: 'ok', found: namesOf(await loadSchema(path)) };
   } catch (error) {
     if (!(error instanceof CommandFailed)) throw error;
     return { name, result: 'failed', found: error.message };

@@ -5,8 +5,8 @@ const require = createRequire(import.meta.url);
 
 const bundle = join(dirname(require.resolve('@atoll/region/package.json')), 'dist', 'bundle');
 
-/** The bundled program of a region process. Child processes run it also when this process runs from source. */
+/** The bundle of the region service. Child processes run it also when this process runs from source. */
 export const regionProgram = join(bundle, 'main.js');
 
-/** The program that checks the deployment of a region. */
+/** The program that checks the setup of a region. */
 export const doctorProgram = join(bundle, 'doctor.js');

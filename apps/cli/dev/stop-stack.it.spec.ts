@@ -41,7 +41,7 @@ it(
     const stack = start(process.execPath, ['bin/atoll.js', 'dev', ...oneRegion]);
     const pid = Number(await found(stack, /^Process (\d+)\./m));
     const port = await found(stack, /^Play +http:\/\/127\.0\.0\.1:(\d+)/m);
-    // The page Regions shows it.
+    // The screen Regions shows it.
     const info = await (await fetch(`http://127.0.0.1:${port}/api/info`)).json();
     expect(info).toMatchObject({ pid });
     // Every user of the machine can open it.

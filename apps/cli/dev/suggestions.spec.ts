@@ -21,7 +21,7 @@ describe('the commands that `dev` suggests', () => {
     [{ code: lastWriterWins(z.string().max(2)), name: lastWriterWins(z.string()) }, '--set code=1'],
     [{ age: lastWriterWins(z.int()) }, '--set age=1'],
     [{ body: text(), sold: counter() }, '--increment sold=1'],
-  ] as [Fields, string][])('change a field in a way that its declaration accepts', async (fields, change) => {
+  ] as [Fields, string][])('change a field in a way that its schema accepts', async (fields, change) => {
     expect(await suggest(fields)).toEqual([`change thing 1 ${change}`, 'get thing 1 --everywhere']);
   });
 

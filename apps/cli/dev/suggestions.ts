@@ -3,7 +3,7 @@ import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import { readOperations, type OperationFlags } from '../commands/operations.js';
 
-/** A change that one of the declared types accepts, and a read that shows it. Without the name of the program. */
+/** A change that one of the declared types accepts, and a read that shows it. Without the name of the CLI. */
 export async function suggestChange(
   types: readonly EntityType[],
   regions: readonly string[],

@@ -5,10 +5,10 @@ import type { DevStack } from '@atoll/devstack/stack.js';
 import type { LinksChange, LinksState, LinkState, RegionPair } from '../console/console-api.js';
 import type { VisitorLinks } from '../console/console-server.js';
 
-/** Slow enough to see each change on its way. With more, connections take seconds to recover from a cut. */
+/** Slow enough to see each change on its way. With more, connections take seconds to recover from a partition. */
 const slowMillisDefault = 300;
 const pollMillis = 250;
-/** Time to reload a page, after which its cuts end. */
+/** Time to reload a tab. Afterwards, the links that it has cut are healed. */
 const leaseMillisDefault = 10_000;
 
 interface StackLinksOptions {
@@ -18,8 +18,8 @@ interface StackLinksOptions {
 }
 
 /**
- * The links of a development stack, as the pages of the console change them. What a page changed is undone when all pages have been
- * closed for a while, so that the next visitor finds connected links. Cuts by others, such as `atoll link cut`, stay.
+ * The links of a development stack, as visitors of the console change them. Their changes are undone when all tabs have been
+ * closed for a while, so that the next visitor finds connected links. Links that were cut in another way, such as by `atoll link cut`, stay cut.
  */
 export class StackLinks implements VisitorLinks {
   private readonly pairs: readonly RegionPair[];
@@ -70,7 +70,7 @@ export class StackLinks implements VisitorLinks {
     });
   }
 
-  /** Undoes what pages have changed, and refuses further changes for this reason, until the returned function is called. */
+  /** Undoes what visitors have changed, and rejects further changes for this reason, until the returned function is called. */
   async reserve(reason: string): Promise<() => Promise<void>> {
     await this.inOrder(async () => {
       await this.restore();

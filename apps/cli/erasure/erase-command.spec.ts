@@ -1,10 +1,10 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
-import { buildProgram } from '../program.js';
+import { buildCli } from '../cli.js';
 import { exitCodes } from '../terminal/exit.js';
 
-const types = defineAtoll({ entities: { person: entity({ fields: { name: lastWriterWins() } }) } });
+const types = defineAtoll({ entities: { customer: entity({ fields: { name: lastWriterWins() } }) } });
 
 it(
   'erases only with --apply, and shows the erasure in each region',
@@ -20,17 +20,17 @@ it(
     const atoll = async (command: string, ...flags: string[]) => {
       const result = { code: -1, out: '' };
       const print = (text: string): void => void (result.out += text);
-      const program = buildProgram({
+      const cli = buildCli({
         streams: { out: print, err: print },
         signalExitCode: () => undefined,
         onExit: (code) => (result.code = code),
       });
-      await program.parseAsync([command, 'person', '42', ...flags, ...target], { from: 'user' });
+      await cli.parseAsync([command, 'customer', '42', ...flags, ...target], { from: 'user' });
       return result;
     };
     const erase = (...flags: string[]) => atoll('erase', ...flags);
     await atoll('change', '--set', 'name=Maria', '--region', 'us');
-    expect((await atoll('history')).out).not.toContain('deleted');
+    expect((await atoll('history')).out).not.toContain('compacted');
     expect((await erase('--apply')).out).toContain('give --reason');
     expect((await erase('--reason', 'ticket 17')).code).toBe(exitCodes.ok);
     expect((await erase('--status')).code).toBe(exitCodes.notConverged);

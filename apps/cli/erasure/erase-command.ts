@@ -26,7 +26,7 @@ interface EraseFlags extends EndpointFlags {
 interface RegionErasures {
   readonly region: string;
   readonly erasures: readonly Erasure[];
-  readonly members?: readonly string[];
+  readonly regions?: readonly string[];
   /** Why the region did not respond. */
   readonly error?: string;
 }
@@ -34,9 +34,9 @@ interface RegionErasures {
 const remainsNote =
   'Each region deletes the stored events after 7 days. For Kafka and backups, see docs/operating/erasure.md';
 
-export function addEraseCommand(program: Command, invocation: Invocation): void {
+export function addEraseCommand(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
-    program
+    cli
       .command('erase')
       .description('delete an entity with its conflicts and its history')
       .argument('<type>')
@@ -73,7 +73,7 @@ async function showStatus(
   entity: EntityRef,
 ): Promise<number> {
   const asked = await Promise.all(clients.map((client) => askRegion(client, entity)));
-  const others = new Set(asked.flatMap(({ members = [] }) => members));
+  const others = new Set(asked.flatMap(({ regions = [] }) => regions));
   for (const { region } of asked) others.delete(region);
   const notAsked = 'not asked, because it has no endpoint';
   const regions: readonly RegionErasures[] = [

@@ -87,7 +87,7 @@ export function parseYamlObject(text: string, path: string): Document {
   if (error === undefined && isMap(document.contents)) return document;
   const reason =
     error === undefined ? 'must contain an object' : `is not valid YAML in line ${error.linePos?.[0].line}`;
-  throw new CommandFailed(exitCodes.refused, `${path} ${reason}`);
+  throw new CommandFailed(exitCodes.rejected, `${path} ${reason}`);
 }
 
 export function formatYaml(document: Document): string {
@@ -102,7 +102,7 @@ function withClearError<Result>(verb: string, path: string, action: (path: strin
   try {
     return action(path);
   } catch (cause) {
-    throw new CommandFailed(exitCodes.refused, `cannot ${verb} ${path}: ${(cause as Error).message}`, {
+    throw new CommandFailed(exitCodes.rejected, `cannot ${verb} ${path}: ${(cause as Error).message}`, {
       cause,
     });
   }

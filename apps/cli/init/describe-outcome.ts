@@ -6,12 +6,12 @@ import type { InitOutcome } from './write-deployment.js';
 /** A sentence, and the lines below it. */
 type Step = readonly string[];
 
-/** What `atoll init` has written, and the steps that are left, in their order. @param atoll how the user starts the program */
+/** What `atoll init` has written, and the steps that are left, in their order. @param atoll how the user starts the CLI */
 export function describeOutcome(request: InitRequest, outcome: InitOutcome, atoll: string): string {
-  const { system, regions, created, changed } = outcome;
+  const { deployment, regions, created, changed } = outcome;
   const steps = [...fillSteps(request, outcome, atoll), ...deploySteps(request, outcome, atoll)];
   return [
-    `${request.dir} has the system ${system}, with the regions ${regions.join(', ')}.`,
+    `${request.dir} has the deployment ${deployment}, with the regions ${regions.join(', ')}.`,
     ...(created.length > 0 ? [`New files: ${created.length}.`] : []),
     ...(changed.length > 0 ? ['Changed:', ...changed.map((path) => `  ${path}`)] : []),
     ...(created.length + changed.length === 0 ? ['Nothing was changed.'] : []),
@@ -61,7 +61,7 @@ function deploySteps(request: InitRequest, outcome: InitOutcome, atoll: string):
   const running = outcome.regions.filter((region) => !starting.includes(region));
   const settingsOf = (region: string): string => `--settings ${join(dir, region, 'settings.yaml')}`;
   const build = [
-    'Build your declaration:',
+    'Build your schema:',
     ...starting.map((region) => `${atoll} build --out ${join(dir, region, 'atoll.config.js')}`),
   ];
   const check = [
@@ -92,8 +92,8 @@ function deploySteps(request: InitRequest, outcome: InitOutcome, atoll: string):
     start,
     confirm,
     [
-      'Only if it shall vote about strong types, make it a member:',
-      ...starting.map((region) => `${atoll} region add ${region} --strong-member --apply ${operator}`),
+      'Only if it shall vote about strong types, make it a voter:',
+      ...starting.map((region) => `${atoll} region add ${region} --voter --apply ${operator}`),
     ],
     keep,
   ];

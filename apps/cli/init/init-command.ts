@@ -4,21 +4,21 @@ import { exitCodes } from '../terminal/exit.js';
 import type { InitFlags } from './init-request.js';
 
 /** `atoll init`. The libraries for YAML and certificates are loaded when it is called. */
-export function addInitCommand(program: Command, invocation: Invocation): void {
-  program
+export function addInitCommand(cli: Command, invocation: Invocation): void {
+  cli
     .command('init')
     .description(
       'write keys, certificates, tokens and a settings file for each region of a deployment, and say what is left to do; a further run adds what is missing, and never overwrites a key',
     )
-    .option('--regions <names>', 'the regions of a new system, separated by commas', readNames)
+    .option('--regions <names>', 'the regions of a new deployment, separated by commas', readNames)
     .addOption(
-      new Option('--add <names>', 'further regions of the system').argParser(readNames).conflicts('regions'),
+      new Option('--add <names>', 'more regions of the deployment').argParser(readNames).conflicts('regions'),
     )
-    .option('--system <name>', 'name of a new system, such as shop-staging; default: a random one')
+    .option('--deployment <name>', 'name of a new deployment, such as shop-staging; default: a random one')
     .option('--kafka <region=brokers...>', 'Kafka brokers, such as us=kafka-1:9092,kafka-2:9092')
     .option(
       '--admin-host <region=hosts...>',
-      'where other regions and operators reach a region, also when it is not ready: a balancer, or the machines of its processes. With other ports than 7410 and 7420: HOST:HTTP_PORT:GRPC_PORT',
+      'where other regions and operators reach a region, also when it is not ready: a load balancer, or the machines of its processes. With other ports than 7410 and 7420: HOST:HTTP_PORT:GRPC_PORT',
     )
     .option(
       '--client-host <region=hosts...>',
@@ -36,7 +36,7 @@ export function addInitCommand(program: Command, invocation: Invocation): void {
         const request = readInitRequest(flags);
         const outcome = await writeDeployment(request);
         for (const line of outcome.warnings) output.warn(`warning: ${line}`);
-        const text = describeOutcome(request, outcome, invocation.programName);
+        const text = describeOutcome(request, outcome, invocation.cliName);
         output.answer(outcome, () => output.say(text));
         return exitCodes.ok;
       }),

@@ -6,7 +6,7 @@ export interface InitFlags {
   readonly dir: string;
   readonly regions?: readonly string[];
   readonly add?: readonly string[];
-  readonly system?: string;
+  readonly deployment?: string;
   readonly kafka?: readonly string[];
   readonly adminHost?: readonly string[];
   readonly clientHost?: readonly string[];
@@ -15,7 +15,7 @@ export interface InitFlags {
 
 type PerRegion<Value = string> = ReadonlyMap<string, readonly Value[]>;
 
-/** A balancer or a process, with its two ports. */
+/** A load balancer or a process, with its two ports. */
 interface AdminAddress {
   readonly host: string;
   readonly http: number;
@@ -28,7 +28,7 @@ export interface InitRequest {
   /** The regions of `--regions` or `--add`. Only these get new keys. */
   readonly named: readonly string[];
   readonly adds: boolean;
-  readonly system: string | undefined;
+  readonly deployment: string | undefined;
   readonly brokers: PerRegion;
   /** Hosts are DNS names and IP addresses, without brackets. */
   readonly adminAddresses: PerRegion<AdminAddress>;
@@ -43,12 +43,12 @@ export function readInitRequest(flags: InitFlags): InitRequest {
   if (named.includes('secrets')) throw usage('a region cannot have the name of the folder "secrets"');
   const twice = named.find((region, index) => named.indexOf(region) < index);
   if (twice !== undefined) throw usage(`the region ${twice} is named twice`);
-  if (flags.system !== undefined) checkName('system', flags.system);
+  if (flags.deployment !== undefined) checkName('deployment', flags.deployment);
   return {
     dir: flags.dir,
     named,
     adds: flags.add !== undefined,
-    system: flags.system,
+    deployment: flags.deployment,
     brokers: readPerRegion('--kafka', flags.kafka, 'us=kafka-1:9092', (text) =>
       isAddress(text) ? text : undefined,
     ),
@@ -69,7 +69,7 @@ export function readInitRequest(flags: InitFlags): InitRequest {
 }
 
 /** A name becomes a folder, a part of topics, and a label of a DNS name. */
-export function checkName(kind: 'region' | 'system', name: string): void {
+export function checkName(kind: 'region' | 'deployment', name: string): void {
   if (/^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$/.test(name)) return;
   throw usage(
     `the name of a ${kind} must be 1 to 32 of a-z, 0-9 and -, with a letter or digit at both ends, not ${JSON.stringify(name)}`,

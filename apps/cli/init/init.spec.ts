@@ -9,7 +9,7 @@ import { BearerTokens } from '@atoll/region/operations/bearer-tokens.js';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { readEndpoints } from '../commands/endpoints.js';
 import { readOperatorSettings } from './operator-settings.js';
-import { buildProgram } from '../program.js';
+import { buildCli } from '../cli.js';
 import { DeploymentFolder } from './deployment-folder.js';
 
 let dir: string;
@@ -22,7 +22,7 @@ afterEach(() => {
 
 async function init(line: string) {
   const result = { code: -1, out: '', err: '' };
-  await buildProgram({
+  await buildCli({
     streams: { out: (text) => (result.out += text), err: (text) => (result.err += text) },
     signalExitCode: () => undefined,
     onExit: (code) => (result.code = code),
@@ -52,10 +52,10 @@ function files(): Readonly<Record<string, string>> {
 const keys = () =>
   Object.fromEntries(Object.entries(files()).filter(([path]) => /key\.pem$|token/.test(path)));
 
-async function expectOneSystem(regions: readonly string[]): Promise<void> {
+async function expectOneDeployment(regions: readonly string[]): Promise<void> {
   const all = await Promise.all(regions.map(settingsOf));
-  const shared = all.map(({ system, kafka, peerKeys, publicKeys, tokens, shards, certificates }) => [
-    { system, kafka, peerKeys, publicKeys, tokens, shards },
+  const shared = all.map(({ deployment, kafka, peerKeys, publicKeys, tokens, shards, certificates }) => [
+    { deployment, kafka, peerKeys, publicKeys, tokens, shards },
     certificates?.ca,
   ]);
   expect(shared).toEqual(regions.map(() => shared[0]));
@@ -66,7 +66,7 @@ async function expectOneSystem(regions: readonly string[]): Promise<void> {
 describe('atoll init', () => {
   it('writes settings that the regions accept, with the same shared secrets', async () => {
     expect(await init(`${two} --client-host us=shop.test`)).toMatchObject({ code: 0, err: '' });
-    await expectOneSystem(['us', 'eu']);
+    await expectOneDeployment(['us', 'eu']);
     const { peers, tokens } = await settingsOf('us');
     expect(peers).toEqual(new Map([['eu', ['10.0.0.1:7420', '[::2]:7420']]]));
     const caller = new BearerTokens(tokens).identify(`Bearer ${textOf('secrets/service-token')}`);
@@ -116,7 +116,7 @@ describe('atoll init', () => {
     const later = await init('--kafka us=k1:9092 --admin-host us=us.test eu=eu.test');
     expect(later.out).not.toContain('Fill in');
     expect(later.err).toMatch(/operator\.yaml keeps its endpoints\.us/);
-    await expectOneSystem(['us', 'eu']);
+    await expectOneDeployment(['us', 'eu']);
     expect(textOf('us/settings.yaml')).toMatch(/# mine\n\n# The admin address/);
     expect(certificateOf('us').checkHost('by-hand.test')).toBeDefined();
   });
@@ -128,13 +128,13 @@ describe('atoll init', () => {
     expect(files()).toEqual(before);
   });
 
-  it('gives each system another name, and takes names that YAML could read as numbers', async () => {
+  it('gives each deployment another name, and takes names that YAML could read as numbers', async () => {
     await init('--regions 007,no --kafka 007=k:1 no=k:2 --admin-host 007=a no=b');
-    await expectOneSystem(['007', 'no']);
-    const { system } = await settingsOf('no');
+    await expectOneDeployment(['007', 'no']);
+    const { deployment } = await settingsOf('no');
     rmSync(dir, { recursive: true });
     await init(two);
-    expect((await settingsOf('us')).system).not.toBe(system);
+    expect((await settingsOf('us')).deployment).not.toBe(deployment);
   });
 
   it('adds a region with the tokens and shared settings of the others, which are deployed first', async () => {
@@ -145,7 +145,7 @@ describe('atoll init', () => {
     }
     const [before, { peerKeys }] = [keys(), await settingsOf('us')];
     const { out } = await init(third);
-    await expectOneSystem(['us', 'eu', 'ap']);
+    await expectOneDeployment(['us', 'eu', 'ap']);
     expect(keys()).toMatchObject(before);
     const added = await settingsOf('ap');
     expect([...added.peerKeys].slice(0, 2)).toEqual([...peerKeys]);
@@ -160,7 +160,7 @@ describe('atoll init', () => {
     edit('us/settings.yaml', /^peers:\n.*\n/m, '');
     rmSync(join(dir, 'eu'), { recursive: true });
     expect(await init(`${third} us=us.test`)).toMatchObject({ code: 0, err: '' });
-    await expectOneSystem(['us', 'ap']);
+    await expectOneDeployment(['us', 'ap']);
     const { publicKeys, peerKeys } = await settingsOf('ap');
     expect([publicKeys.has('eu'), peerKeys.has('eu')]).toEqual([true, true]);
   });
@@ -184,7 +184,7 @@ describe('atoll init', () => {
       failing.mockRestore();
       const before = interruptions === 0 ? {} : keys();
       expect(await init(line)).toMatchObject({ code: 0, err: '' });
-      await expectOneSystem(regions);
+      await expectOneDeployment(regions);
       expect(keys()).toMatchObject(before);
     }
     expect(interruptions).toBeGreaterThan(10);
@@ -219,10 +219,10 @@ describe('atoll init', () => {
     ['--regions us,eu', 'operator.yaml', /operator\.yaml is missing beside the settings of us, eu/],
     ['--add ap', 'eu', /eu\/settings\.yaml is missing/],
     ['--add ap', 'secrets', /ca-key\.pem is missing/],
-    ['--add ap', 'operator.yaml', /there is no .*operator\.yaml: create a system/],
+    ['--add ap', 'operator.yaml', /there is no .*operator\.yaml: create a deployment/],
     ['--renew', 'ca.pem', /cannot read .*ca\.pem/],
     ['--regions us,ap', '', /has the regions us, eu: add a region with --add/],
-    ['--system other', '', /whose name cannot change/],
+    ['--deployment other', '', /whose name cannot change/],
     ['--add ../ap', '', /the name of a region must be/],
     ['--add ap,ap', '', /ap is named twice/],
     ['--add secrets', '', /cannot have the name of the folder/],
@@ -230,7 +230,7 @@ describe('atoll init', () => {
     ['--kafka us=k', '', /--kafka takes values such as us=kafka-1:9092/],
     ['--admin-host us=a:7410', '', /with the ports of HTTP and gRPC/],
     ['--admin-host us=https://a', '', /--admin-host takes values such as/],
-  ])('refuses %s without the file "%s", and writes nothing', async (line, lost, message) => {
+  ])('rejects %s without the file "%s", and writes nothing', async (line, lost, message) => {
     await init(two);
     if (lost !== '') rmSync(join(dir, lost), { recursive: true });
     const before = files();
@@ -249,18 +249,18 @@ describe('operator.yaml', () => {
     settings = join(dir, 'operator.yaml');
   });
 
-  it('gives commands the regions and the token, also beside variables for another system', async () => {
+  it('gives commands the regions and the token, also beside variables for another deployment', async () => {
     const token = textOf('secrets/admin-token');
-    const system = { name: readOperatorSettings(settings).system };
+    const deployment = { name: readOperatorSettings(settings).deployment };
     const regions = [
-      { region: 'us', system, url: 'https://us.test:7410', token },
+      { region: 'us', deployment, url: 'https://us.test:7410', token },
       { region: 'eu', url: 'https://10.0.0.1:7410', token },
     ];
     vi.stubEnv('ATOLL_OPERATOR_SETTINGS', settings);
     expect(await read({})).toMatchObject(regions);
     vi.stubEnv('ATOLL_ENDPOINTS', 'us=https://other.test');
     expect(await read({ settings })).toMatchObject(regions);
-    expect(await read({})).toEqual([{ region: 'us', system: {}, url: 'https://other.test' }]);
+    expect(await read({})).toEqual([{ region: 'us', deployment: {}, url: 'https://other.test' }]);
     expect(await read({ settings, endpoint: ['eu=https://localhost:1'] })).toMatchObject([
       { region: 'eu', token },
     ]);
@@ -285,10 +285,10 @@ describe('operator.yaml', () => {
   it.each([
     [/us: .*/, 'us:', /fill in endpoints\.us/],
     ['tokenFile', 'token', /unknown setting token/],
-    ['system', 'region', /is the settings file of a region/],
+    ['deployment', 'region', /is the settings file of a region/],
     ['ca: ca.pem', 'ca: operator.yaml', /contains no certificate/],
     [/us: .*/, 'us: { a: b }', /must have a URL per region/],
-  ])('is refused with %s changed to %s', async (from, to, message) => {
+  ])('is rejected with %s changed to %s', async (from, to, message) => {
     edit('operator.yaml', from, to);
     await expect(read({ settings })).rejects.toThrow(message);
   });

@@ -6,7 +6,7 @@ import { parseYamlObject } from './deployment-folder.js';
 
 /** The settings file for the commands of an operator. Its paths start in its folder. */
 export interface OperatorSettings {
-  readonly system?: string;
+  readonly deployment?: string;
   /** The URL of each region, or those of its processes; empty if it is not filled in yet. */
   readonly endpoints: Readonly<Record<string, string | readonly string[]>>;
   readonly tokenFile?: string;
@@ -14,7 +14,7 @@ export interface OperatorSettings {
   readonly ca?: string;
 }
 
-const textFields = ['system', 'tokenFile', 'ca'];
+const textFields = ['deployment', 'tokenFile', 'ca'];
 
 /** @throws CommandFailed */
 export function readOperatorSettings(file: string): OperatorSettings {
@@ -38,7 +38,7 @@ export function readOperatorSettings(file: string): OperatorSettings {
 
 /** What a command takes from the file, unless an option replaces it. Both methods throw CommandFailed. */
 export interface OperatorAccess {
-  readonly system: string | undefined;
+  readonly deployment: string | undefined;
   /** `region=url` each. */
   listEndpoints(): readonly string[];
   readToken(): string | undefined;
@@ -46,7 +46,7 @@ export interface OperatorAccess {
 
 /** Reads the file. From now on, all connections of this process also trust its CAs. @throws CommandFailed */
 export function useOperatorSettings(file: string): OperatorAccess {
-  const { system, endpoints, tokenFile, ca } = readOperatorSettings(file);
+  const { deployment, endpoints, tokenFile, ca } = readOperatorSettings(file);
   const readBeside = (path: string): string => readText(resolve(dirname(file), path)).trim();
   if (ca !== undefined) {
     const pem = readBeside(ca);
@@ -54,7 +54,7 @@ export function useOperatorSettings(file: string): OperatorAccess {
     setDefaultCACertificates([...getCACertificates(), pem]);
   }
   return {
-    system,
+    deployment,
     listEndpoints: () =>
       Object.entries(endpoints).flatMap(([region, given]) => {
         const urls = [given].flat();

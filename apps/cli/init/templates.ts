@@ -10,9 +10,9 @@ const emptyEntries = (regions: readonly string[]): string =>
   regions.map((region) => `\n  ${scalar(region)}: ''`).join('') || ' {}';
 
 /** operator.yaml, without addresses. */
-export function operatorTemplate(system: string, regions: readonly string[]): string {
+export function operatorTemplate(deployment: string, regions: readonly string[]): string {
   return `# For the commands of an operator: atoll status --settings operator.yaml
-system: ${scalar(system)}
+deployment: ${scalar(deployment)}
 
 # The admin address of each region, such as https://atoll.us.example.org:${httpPort}.
 endpoints:${emptyEntries(regions)}
@@ -23,12 +23,12 @@ ca: ca.pem
 }
 
 /** settings.yaml of a region, without addresses and public keys. */
-export function regionTemplate(system: string, region: string, regions: readonly string[]): string {
+export function regionTemplate(deployment: string, region: string, regions: readonly string[]): string {
   return `# For all processes of this region. Paths start in this folder. See docs/reference/settings.md of Atoll.
-system: ${scalar(system)}
+deployment: ${scalar(deployment)}
 region: ${scalar(region)}
 
-# The file that \`atoll build\` makes of your declaration.
+# The file that \`atoll build\` makes of your schema.
 config: atoll.config.js
 
 # Each process also needs ATOLL_ADVERTISE=HOST:${grpcPort}: its own address, for the other processes of this region.

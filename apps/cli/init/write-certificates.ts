@@ -15,26 +15,29 @@ const certificateDays = 365;
 const authorityCert = 'ca.pem';
 const authorityKey = 'secrets/ca-key.pem';
 
-/** Creates the CA of a new system, if it has none. */
-export async function provideAuthority(folder: DeploymentFolder, system: string): Promise<void> {
+/** Creates the CA of a new deployment, if it has none. */
+export async function provideAuthority(folder: DeploymentFolder, deployment: string): Promise<void> {
   if (folder.has(authorityCert)) return;
-  const cert = await createAuthority(`Atoll ${system}`, folder.provide(authorityKey, createCertificateKey));
+  const cert = await createAuthority(
+    `Atoll ${deployment}`,
+    folder.provide(authorityKey, createCertificateKey),
+  );
   folder.provide(authorityCert, () => cert);
 }
 
 /** @throws CommandFailed if the folder has no CA that can sign a certificate for a year */
 export function readAuthority(folder: DeploymentFolder): Authority {
-  const refuse = (reason: string) =>
-    new CommandFailed(exitCodes.refused, `cannot sign a certificate: ${reason}`);
+  const reject = (reason: string) =>
+    new CommandFailed(exitCodes.rejected, `cannot sign a certificate: ${reason}`);
   const [certPath, keyPath] = [folder.pathOf(authorityCert), folder.pathOf(authorityKey)];
-  if (!folder.has(authorityKey)) throw refuse(`${keyPath} is missing; put it back`);
+  if (!folder.has(authorityKey)) throw reject(`${keyPath} is missing; put it back`);
   const key = folder.read(authorityKey);
   const privateKey = curveKeyIn(key);
-  if (privateKey === undefined) throw refuse(`${keyPath} is no key of the curve P-256`);
+  if (privateKey === undefined) throw reject(`${keyPath} is no key of the curve P-256`);
   const cert = certificatesIn(folder.read(authorityCert)).find((one) => one.checkPrivateKey(privateKey));
-  if (cert === undefined) throw refuse(`${certPath} has no certificate for ${keyPath}`);
+  if (cert === undefined) throw reject(`${certPath} has no certificate for ${keyPath}`);
   if (cert.validToDate.getTime() < Date.now() + certificateDays * 86_400_000)
-    throw refuse(`the CA ends on ${cert.validTo}; replace it, as docs/reference/settings.md says`);
+    throw reject(`the CA ends on ${cert.validTo}; replace it, as docs/reference/settings.md says`);
   return { cert: cert.toString(), key };
 }
 
@@ -48,7 +51,7 @@ function curveKeyIn(pem: string) {
 }
 
 /**
- * Writes the certificate of a region if it has none, if that lacks a host, or for `renews`. Its key and its earlier hosts stay.
+ * Writes the certificate of a region if it has none, if the certificate is missing a host, or for `renews`. Its key and its earlier hosts stay.
  *
  * @returns a warning if the certificate stays because another CA has signed it
  */
@@ -64,14 +67,14 @@ export async function writeCertificate(
   // Loopback is for a port that is forwarded to the machine of an operator.
   const wanted = [certificateNameOf(region), 'localhost', '127.0.0.1', ...hosts];
   const [earlier] = folder.has(file) ? certificatesIn(folder.read(file)) : [];
-  const lacking = wanted.filter((host) => earlier === undefined || !coversHost(earlier, host));
-  if (lacking.length === 0 && !renews) return [];
+  const missingHosts = wanted.filter((host) => earlier === undefined || !coversHost(earlier, host));
+  if (missingHosts.length === 0 && !renews) return [];
   const authorities = certificatesIn(folder.read(authorityCert));
   if (earlier !== undefined && !authorities.some(({ publicKey }) => earlier.verify(publicKey)))
     return [`${folder.pathOf(file)} is not changed, because another CA has signed it`];
   const cert = await issueCertificate(readAuthority(folder), {
     key: folder.provide(`${region}/secrets/cert-key.pem`, createCertificateKey),
-    hosts: [...new Set([...(earlier === undefined ? [] : hostsOf(earlier)), ...lacking])],
+    hosts: [...new Set([...(earlier === undefined ? [] : hostsOf(earlier)), ...missingHosts])],
     days: certificateDays,
   });
   folder.provide(`${region}/secrets/ca.pem`, () => folder.read(authorityCert));

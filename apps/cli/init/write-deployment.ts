@@ -20,7 +20,7 @@ import { operatorTemplate, regionTemplate } from './templates.js';
 import { provideAuthority, readAuthority, writeCertificate } from './write-certificates.js';
 
 export interface InitOutcome {
-  readonly system: string;
+  readonly deployment: string;
   readonly regions: readonly string[];
   /** Paths. */
   readonly created: readonly string[];
@@ -33,7 +33,7 @@ export interface InitOutcome {
 }
 
 interface Plan {
-  readonly system: string;
+  readonly deployment: string;
   readonly regions: readonly string[];
   /** The regions that have a settings file, and those that get one. */
   readonly complete: readonly string[];
@@ -52,16 +52,16 @@ const tokenOwners = [
 ];
 
 /** An added region takes these from the others, because all must agree. */
-const sharedSettings = ['shards', 'strongMembers', 'preferredLeader', 'mutationRetentionHours'];
+const sharedSettings = ['shards', 'voters', 'preferredLeader', 'mutationRetentionHours'];
 
 /** @throws CommandFailed */
 export async function writeDeployment(request: InitRequest): Promise<InitOutcome> {
   const folder = new DeploymentFolder(request.dir);
   const plan = planRun(folder, request);
-  const { system, regions, complete, fresh } = plan;
+  const { deployment, regions, complete, fresh } = plan;
   ignoreSecrets(folder);
   const warnings = [...writeOperatorFile(folder, plan, request)];
-  if (complete.length === 0) await provideAuthority(folder, system);
+  if (complete.length === 0) await provideAuthority(folder, deployment);
   const { endpoints } = readOperatorSettings(folder.pathOf(operatorFile));
   for (const region of regions) {
     const urls = [endpoints[region] ?? []].flat();
@@ -76,7 +76,7 @@ export async function writeDeployment(request: InitRequest): Promise<InitOutcome
   for (const region of [...complete, ...fresh])
     warnings.push(...writeSettings(folder, plan, request, region));
   return {
-    system,
+    deployment,
     regions,
     created: [...folder.created],
     changed: [...folder.changed],
@@ -89,24 +89,27 @@ export async function writeDeployment(request: InitRequest): Promise<InitOutcome
   };
 }
 
-/** Refuses what cannot work, before a file is written. */
+/** Rejects what cannot work, before a file is written. */
 function planRun(folder: DeploymentFolder, request: InitRequest): Plan {
   const { named, adds } = request;
   const path = folder.pathOf(operatorFile);
   const earlier = folder.has(operatorFile) ? readOperatorSettings(path) : undefined;
   if (earlier === undefined && (adds || named.length === 0))
-    throw usage(`there is no ${path}: create a system with --regions us,eu, or name its folder with --dir`);
+    throw usage(
+      `there is no ${path}: create a deployment with --regions us,eu, or name its folder with --dir`,
+    );
   const known = Object.keys(earlier?.endpoints ?? {});
   for (const region of known) checkName('region', region);
   if (earlier !== undefined && !adds && named.some((region) => !known.includes(region)))
-    throw refusal(
-      `${path} has the regions ${known.join(', ')}: add a region with --add, or create another system with --dir`,
+    throw rejection(
+      `${path} has the regions ${known.join(', ')}: add a region with --add, or create another deployment with --dir`,
     );
-  const system = earlier?.system ?? request.system ?? `atoll-${randomBytes(3).toString('hex')}`;
-  if (earlier !== undefined && earlier.system === undefined) throw refusal(`${path} has no setting system`);
-  if (system !== (request.system ?? system))
-    throw refusal(
-      `${path} belongs to the system ${system}, whose name cannot change: create another system with --dir`,
+  const deployment = earlier?.deployment ?? request.deployment ?? `atoll-${randomBytes(3).toString('hex')}`;
+  if (earlier !== undefined && earlier.deployment === undefined)
+    throw rejection(`${path} has no setting "deployment"`);
+  if (deployment !== (request.deployment ?? deployment))
+    throw rejection(
+      `${path} belongs to the deployment ${deployment}, whose name cannot change: create another deployment with --dir`,
     );
   const regions = [...new Set([...known, ...named])];
   const addressed = [request.brokers, request.adminAddresses, request.clientHosts].flatMap((map) => [
@@ -116,9 +119,9 @@ function planRun(folder: DeploymentFolder, request: InitRequest): Plan {
   if (unknown !== undefined)
     throw usage(`there is no region ${unknown}; the regions are ${regions.join(', ')}`);
   const fresh = named.filter((region) => !folder.has(settingsOf(region)));
-  const plan = { system, regions, fresh, complete: regions.filter((region) => !fresh.includes(region)) };
+  const plan = { deployment, regions, fresh, complete: regions.filter((region) => !fresh.includes(region)) };
   if (earlier === undefined && plan.complete.length > 0)
-    throw refusal(`${path} is missing beside the settings of ${plan.complete.join(', ')}: put it back`);
+    throw rejection(`${path} is missing beside the settings of ${plan.complete.join(', ')}: put it back`);
   checkEarlierFiles(folder, plan);
   if (plan.complete.length > 0 && (fresh.length > 0 || request.renews)) readAuthority(folder);
   return plan;
@@ -142,23 +145,23 @@ function checkEarlierFiles(folder: DeploymentFolder, { complete, fresh }: Plan):
     (file) => !folder.has(file),
   );
   if (missing === undefined) return;
-  throw refusal(
-    `${folder.pathOf(missing)} is missing, and new keys would not fit the other files: put it back. If a run was interrupted, repeat it with the same options`,
+  throw rejection(
+    `${folder.pathOf(missing)} is missing, and new keys would not fit the other files: put it back. If a run was interrupted, retry it with the same options`,
   );
 }
 
 function ignoreSecrets(folder: DeploymentFolder): void {
   const lines = folder.has('.gitignore') ? folder.read('.gitignore').trimEnd().split(/\r?\n/) : [];
-  const lacking = ['secrets/', '/*/atoll.config.js'].filter((line) => !lines.includes(line));
-  if (lacking.length > 0) folder.put('.gitignore', [...lines, ...lacking, ''].join('\n'));
+  const missingLines = ['secrets/', '/*/atoll.config.js'].filter((line) => !lines.includes(line));
+  if (missingLines.length > 0) folder.put('.gitignore', [...lines, ...missingLines, ''].join('\n'));
 }
 
 function writeOperatorFile(
   folder: DeploymentFolder,
-  { system, regions }: Plan,
+  { deployment, regions }: Plan,
   request: InitRequest,
 ): readonly string[] {
-  folder.provide(operatorFile, () => operatorTemplate(system, regions));
+  folder.provide(operatorFile, () => operatorTemplate(deployment, regions));
   const kept: string[] = [];
   folder.edit(operatorFile, (document) => {
     for (const region of regions) {
@@ -253,7 +256,7 @@ function writeSettings(
   const file = settingsOf(owner);
   if (earlier.has(owner)) folder.edit(file, complete);
   else {
-    const document = parseYamlObject(regionTemplate(plan.system, owner, plan.regions), file);
+    const document = parseYamlObject(regionTemplate(plan.deployment, owner, plan.regions), file);
     complete(document);
     const [model] = earlier.values();
     for (const name of sharedSettings) if (model?.has(name)) document.set(name, model.get(name, true));
@@ -278,7 +281,7 @@ function fill(document: Document, path: readonly string[], values: readonly stri
   const parentPath = path.slice(0, -1);
   if (!document.hasIn(parentPath)) document.setIn(parentPath, document.createNode({}));
   const parent = document.getIn(parentPath, true);
-  if (!isMap(parent)) throw refusal(`the setting ${parentPath.join('.')} must have one line per region`);
+  if (!isMap(parent)) throw rejection(`the setting ${parentPath.join('.')} must have one line per region`);
   parent.flow = false;
   const value = values?.length === 1 ? values[0] : values;
   const empty = Object.assign(new Scalar(''), { type: Scalar.QUOTE_SINGLE });
@@ -317,6 +320,6 @@ function addressOf(host: string, port: number): string {
   return isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function refusal(message: string): CommandFailed {
-  return new CommandFailed(exitCodes.refused, message);
+function rejection(message: string): CommandFailed {
+  return new CommandFailed(exitCodes.rejected, message);
 }

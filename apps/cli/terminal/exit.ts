@@ -1,13 +1,13 @@
-import { NoResponse, RequestRefused } from '@atoll/client';
+import { NoResponse, RequestRejected } from '@atoll/client';
 import { NotConverged } from '@atoll/client/admin';
 
-/** The exit codes of the program, for scripts. docs/reference/cli.md explains them. */
+/** The exit codes of the CLI, for scripts. docs/reference/cli.md explains them. */
 export const exitCodes = {
   ok: 0,
   failedCheck: 1,
   usage: 2,
   unreachable: 3,
-  refused: 4,
+  rejected: 4,
   notConverged: 5,
 } as const;
 
@@ -38,12 +38,12 @@ export function usage(message: string): CommandFailed {
 export function exitCodeOf(error: unknown): number {
   if (error instanceof NoResponse) return exitCodes.unreachable;
   if (error instanceof NotConverged) return exitCodes.notConverged;
-  if (error instanceof RequestRefused) return exitCodeOfProblem(error);
+  if (error instanceof RequestRejected) return exitCodeOfProblem(error);
   const { exitCode } = (error ?? {}) as { readonly exitCode?: unknown };
   return typeof exitCode === 'number' ? exitCode : exitCodes.failedCheck;
 }
 
-function exitCodeOfProblem({ code, retryable }: RequestRefused): ExitCode {
+function exitCodeOfProblem({ code, retryable }: RequestRejected): ExitCode {
   switch (code) {
     case 'unavailable':
     case 'deadline_exceeded':
@@ -76,6 +76,6 @@ function exitCodeOfProblem({ code, retryable }: RequestRefused): ExitCode {
     case 'wrong_region':
       return exitCodes.usage;
     default:
-      return retryable ? exitCodes.notConverged : exitCodes.refused;
+      return retryable ? exitCodes.notConverged : exitCodes.rejected;
   }
 }

@@ -12,7 +12,7 @@ export const dryRunNote = 'nothing was changed; add --apply to make the change';
  */
 export interface Output {
   readonly form: OutputForm;
-  /** A line for people: on standard output, or with JSON on standard error. */
+  /** A human-readable line: on standard output, or with JSON on standard error. */
   say(line?: string): void;
   table(table: Table, indent?: string): void;
   /** The result of the command: `document` as JSON, or what `asText` prints. */
@@ -37,7 +37,7 @@ export interface Streams {
 }
 
 /**
- * Writes control characters as `\u001b`, except line ends. Names and values come from other people, and a terminal would obey
+ * Writes control characters as `\u001b`, except line ends. Names and values come from other users, and a terminal would obey
  * them. In JSON this changes only the notation.
  */
 function withoutControls(text: string): string {
@@ -75,12 +75,12 @@ export async function pause({ readerGone }: Output, millis: number): Promise<voi
 }
 
 export function createOutput(form: OutputForm, streams: Streams): Output {
-  const people = form === 'text' ? streams.out : streams.err;
+  const writeText = form === 'text' ? streams.out : streams.err;
   return {
     form,
-    say: (line = '') => people(`${line}\n`),
+    say: (line = '') => writeText(`${line}\n`),
     table(table, indent) {
-      for (const line of formatTable(table, indent)) people(`${line}\n`);
+      for (const line of formatTable(table, indent)) writeText(`${line}\n`);
     },
     answer(document, asText) {
       if (form === 'json') streams.out(`${JSON.stringify(document, null, 2)}\n`);

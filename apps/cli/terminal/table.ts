@@ -3,7 +3,7 @@ export interface Table {
   readonly rows: readonly (readonly string[])[];
 }
 
-/** Wider cells are cut and end with `…`. */
+/** Wider cells are truncated and end with `…`. */
 const cellWidthMax = 72;
 
 /** Formats a table in columns, two spaces apart, without trailing spaces. */

@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
-import { NoResponse, RequestRefused } from '@atoll/client';
+import { NoResponse, RequestRejected } from '@atoll/client';
 import { DevStackError } from '@atoll/devstack/errors.js';
 import { InputError } from '@atoll/checkers/workload/input-file.js';
 import { CommandFailed, exitCodeOf } from './exit.js';
@@ -7,7 +7,7 @@ import { createOutput, processStreams } from './output.js';
 import { formatTable } from './table.js';
 
 describe('a table', () => {
-  it('has aligned columns without trailing spaces, and cuts wide cells', () => {
+  it('has aligned columns without trailing spaces, and truncates wide cells', () => {
     const rows = [
       ['a', '1'],
       ['bcd', ''],
@@ -76,8 +76,8 @@ describe('an output with several results', () => {
 });
 
 describe('the exit code', () => {
-  const problem = (code: string, retryable = false): RequestRefused =>
-    new RequestRefused({
+  const problem = (code: string, retryable = false): RequestRejected =>
+    new RequestRejected({
       status: 400,
       code,
       title: '',

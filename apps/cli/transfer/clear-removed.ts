@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { pageSizeMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, FieldOperation, ListedEntity } from '@atoll/api/types.js';
-import { newMutationId, RequestRefused } from '@atoll/client';
+import { newMutationId, RequestRejected } from '@atoll/client';
 import { readTopology, type RegionClient } from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
@@ -22,25 +22,25 @@ export interface ClearResult {
   readonly found: number;
   /** The same by field. */
   readonly byField: Readonly<Record<string, number>>;
-  readonly refused: number;
-  /** The id of the first entity that was refused, with the reason. */
-  readonly refusal: string | null;
+  readonly rejected: number;
+  /** The id of the first entity that was rejected, with the reason. */
+  readonly rejection: string | null;
 }
 
 const concurrentEntitiesMax = 16;
 
 /**
  * Checks that every region shows the type or the fields as `region` does. One region cannot decide this: it does not know the
- * release of a region that is cut off, nor the nested properties of other releases.
+ * release of a partitioned region, nor the nested properties of other releases.
  *
- * @throws CommandFailed, RequestRefused, NoResponse
+ * @throws CommandFailed, RequestRejected, NoResponse
  */
 export async function requireRemovedEverywhere(
   regions: readonly RegionClient[],
   { region, typeName, type, fields }: Omit<ClearOptions, 'applies'>,
 ): Promise<void> {
-  const { members } = await readTopology(region);
-  const unnamed = members.filter((name) => !regions.some((one) => one.region === name));
+  const { regions: configured } = await readTopology(region);
+  const unnamed = configured.filter((name) => !regions.some((one) => one.region === name));
   if (unnamed.length > 0)
     throw usage(
       `--apply checks the release of every region: also give the endpoint of ${unnamed.join(', ')}`,
@@ -52,7 +52,7 @@ export async function requireRemovedEverywhere(
     );
     if (type === undefined ? there === undefined : field === undefined) continue;
     const subject = field === undefined ? typeName : `${typeName}.${field}`;
-    const message = `${other.region} and ${region.region} differ in ${subject}; deploy the removal everywhere, and repeat the command`;
+    const message = `${other.region} and ${region.region} differ in ${subject}; deploy the removal everywhere, and retry the command`;
     throw new CommandFailed(exitCodes.notConverged, message);
   }
 }
@@ -61,7 +61,7 @@ export async function requireRemovedEverywhere(
  * Reads all entities of a type once, and clears what reads do not show of these fields. An entity that changes meanwhile is left
  * to the next pass, and so is the rest of a very large set or map.
  *
- * @throws RequestRefused, NoResponse
+ * @throws RequestRejected, NoResponse
  */
 export async function clearRemoved(options: ClearOptions): Promise<ClearResult> {
   const { region, typeName, type, fields, applies } = options;
@@ -69,8 +69,8 @@ export async function clearRemoved(options: ClearOptions): Promise<ClearResult> 
   const result = {
     found: 0,
     byField: {} as Record<string, number>,
-    refused: 0,
-    refusal: null as string | null,
+    rejected: 0,
+    rejection: null as string | null,
   };
   const handle = async (entity: ListedEntity): Promise<void> => {
     const names = Object.keys(entity.removed ?? {}).filter(
@@ -82,11 +82,11 @@ export async function clearRemoved(options: ClearOptions): Promise<ClearResult> 
     try {
       if (applies) await clearEntity(options, entity, names);
     } catch (error) {
-      if (!(error instanceof RequestRefused) || error.retryable) throw error;
+      if (!(error instanceof RequestRejected) || error.retryable) throw error;
       if (error.code === 'precondition_failed') return;
       if (error.code === 'permission_denied') throw error;
-      result.refused += 1;
-      result.refusal ??= `${JSON.stringify(entity.id)}: ${error.message}`;
+      result.rejected += 1;
+      result.rejection ??= `${JSON.stringify(entity.id)}: ${error.message}`;
     }
   };
   let after: string | undefined;

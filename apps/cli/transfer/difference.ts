@@ -56,7 +56,7 @@ export function difference(
     if (steps.length === 0 && left.length === 0) left.push({ field, reason: cannotCreate });
     written.push([field, steps]);
   }
-  // Small fields come first. If a schema refuses one of them, nothing is stored.
+  // Small fields come first. If a value schema rejects one of them, nothing is stored.
   const steps = written
     .sort(([, a], [, b]) => a.length - b.length)
     .flatMap(([field, own]) =>
@@ -170,7 +170,7 @@ function initialOf(policy: JsonObject): Json {
   }
 }
 
-/** Each sibling is a change of its own. It does not replace the earlier ones, because `observed` lacks them. */
+/** Each sibling is a change of its own. It does not replace the earlier ones, because `observed` does not have them. */
 function siblingSteps(from: Json, to: Json): readonly Step[] {
   const [present, wanted] = [byText(siblingsOf(from)), byText(siblingsOf(to))];
   if (present.size === wanted.size && [...wanted.keys()].every((text) => present.has(text))) return [];
@@ -223,7 +223,7 @@ function statusSteps(statuses: readonly string[], from: string, to: Json): reado
   return [step({ op: 'advance', to })];
 }
 
-/** Removals come first: a schema may turn an added element into a removed one. */
+/** Removals come first: a value schema may turn an added element into a removed one. */
 function setSteps(from: readonly Json[], to: Json): readonly Step[] {
   if (!Array.isArray(to)) throw expected('a JSON array', to);
   const [present, wanted] = [new Set(from), new Set(to as readonly Json[])];

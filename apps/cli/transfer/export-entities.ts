@@ -8,7 +8,7 @@ import { boundedCountersOf } from './difference.js';
  * The entities of a type in the order of their ids, page by page. They contain everything that the region had stored at the start.
  * The values are the same in all regions.
  *
- * @throws RequestRefused, NoResponse
+ * @throws RequestRejected, NoResponse
  */
 export async function* exportEntities(
   region: RegionClient,

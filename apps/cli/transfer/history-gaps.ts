@@ -8,11 +8,11 @@ export function hasSeen(version: Seen, { dot: text }: HistoryEntry): boolean {
 }
 
 /**
- * Whether one of the versions names an event that the entries lack, for example because it was deleted.
+ * Whether one of the versions names an event that is missing from the entries, for example because it was deleted.
  *
  * @param ignored versions whose events do not count
  */
-export function lacksEvents(
+export function hasMissingEvents(
   entries: readonly HistoryEntry[],
   versions: readonly Seen[],
   ignored: readonly Seen[] = [],

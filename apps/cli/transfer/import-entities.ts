@@ -3,7 +3,7 @@ import type { ListedEntity, Seen } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { digestOf } from '@atoll/client/internal';
 import { describeLeft, preview } from './difference.js';
-import { hasSeen, lacksEvents } from './history-gaps.js';
+import { hasSeen, hasMissingEvents } from './history-gaps.js';
 import type { InputLine, RawLine } from './input-lines.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';
 
@@ -65,7 +65,7 @@ async function importBatch(batch: readonly DataLine[], options: ImportOptions): 
     const outcomes = await writer.write(lines.map((line) => targetOf(line, options)));
     for (const [index, line] of lines.entries()) {
       const outcome = outcomes[index] as Outcome;
-      if (outcome.kind === 'refused') rejected.push({ ...line, reason: outcome.reason });
+      if (outcome.kind === 'rejected') rejected.push({ ...line, reason: outcome.reason });
       else if (outcome.kind !== 'deleted') counts[outcome.kind] += 1;
     }
   }
@@ -106,7 +106,7 @@ function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions)
 
 /**
  * Whether no client has written the entity since a change with this note, or since it did not exist. Such an entity differs from
- * its line because an import was interrupted between two changes, because a schema has changed the value, or because the region
+ * its line because an import was interrupted between two changes, because a value schema has changed the value, or because the region
  * has created it to claim the units of a bounded counter.
  *
  * @param absent a version in which the entity did not exist
@@ -121,8 +121,8 @@ async function isWrittenOnlyBy(
   const last = entries.find(({ caller, state }) => caller !== null && state !== 'erased');
   const later = last === undefined ? entries : entries.slice(0, entries.indexOf(last));
   const versions = [entity.seen, ...later.map(({ context }) => context)];
-  // A client may have written an event that was deleted, or is not in the page.
-  if (lacksEvents(entries, versions, [absent, last?.context ?? {}])) return false;
+  // A client may have written an event that was compacted, or is not in the page.
+  if (hasMissingEvents(entries, versions, [absent, last?.context ?? {}])) return false;
   // If a delete is the newest event, a concurrent write has survived it.
   return last === undefined || last.note === note || (last.kind !== 'update' && last !== entries[0]);
 }

@@ -34,7 +34,7 @@ export interface InputFormat {
   readonly ignored: readonly string[];
 }
 
-/** Four times the limit of an entity. Without a limit, a file that lacks line breaks would fill the memory. */
+/** Four times the limit of an entity. Without a limit, a file without line breaks would fill the memory. */
 const lineBytesMax = 16 * 1024 * 1024;
 const [lineFeed, quote] = [0x0a, 0x22];
 const whitespace = Buffer.from(' \t\r\n');
@@ -54,7 +54,7 @@ export async function* readJsonLines(
   let isFirst = true;
   for await (const line of splitLines(input)) {
     if (isBlank(line)) continue;
-    if (isFirst) refuseOtherFormats(line);
+    if (isFirst) rejectOtherFormats(line);
     isFirst = false;
     yield readLine(line, (text) => {
       const json = readJson(text);
@@ -74,7 +74,7 @@ export async function* readJsonLines(
 }
 
 /** Otherwise each line of such a file would be rejected by itself, and the last element of an array would be imported. */
-function refuseOtherFormats({ number, bytes }: RawLine): void {
+function rejectOtherFormats({ number, bytes }: RawLine): void {
   const text = bytes.toString().trim();
   if (text.startsWith('[') && !text.endsWith(']'))
     throw usage(`line ${number} begins a JSON array; write one object per line, as jq -c '.[]' does`);

@@ -68,7 +68,7 @@ export async function runImport(
         },
       }),
     ).catch((error: unknown) => {
-      const advice = exitCodeOf(error) === exitCodes.usage ? '' : '. It is safe to repeat the import';
+      const advice = exitCodeOf(error) === exitCodes.usage ? '' : '. It is safe to retry the import';
       output.warn(`stopped after ${describeCounts(counts)}${advice}`);
       throw error;
     });
@@ -88,7 +88,7 @@ export async function runExport(typeName: string, flags: EndpointFlags, output: 
   await withProgress(output, progress, async () => {
     for await (const entities of exportEntities(region, type)) {
       for (const { id, value, quarantined } of entities) {
-        if (quarantined) output.warn(`the value of ${preview(id)} lacks an event that is quarantined`);
+        if (quarantined) output.warn(`the value of ${preview(id)} is missing an event that is quarantined`);
         output.each({ id, value }, () => output.say(JSON.stringify({ id, value })));
       }
       count += entities.length;
@@ -134,7 +134,7 @@ export async function runUndo(
       await output.flush();
     }
   }).catch((error: unknown) => {
-    if (applies) output.warn(`stopped after ${summary()}. It is safe to repeat the command`);
+    if (applies) output.warn(`stopped after ${summary()}. It is safe to retry the command`);
     throw error;
   });
   output.say(summary());
@@ -166,27 +166,27 @@ export async function runClear(
     const declaredIn = type && Object.hasOwn(type.fields, name) ? type.fields[name]?.declaredIn : undefined;
     if (declaredIn === undefined) continue;
     const where = declaredIn.length > 0 ? declaredIn.join(', ') : 'another process or region';
-    const message = `${where} may still declare ${typeName}.${name}; deploy the removal everywhere, and repeat the command`;
+    const message = `${where} may still declare ${typeName}.${name}; deploy the removal everywhere, and retry the command`;
     throw new CommandFailed(exitCodes.notConverged, message);
   }
   if (applies) await requireRemovedEverywhere(regions, { region, typeName, type, fields });
   const pass = () => clearRemoved({ region, typeName, type, fields, applies });
   const first = await pass();
   let last = first;
-  for (let passes = 1; applies && last.found > last.refused && passes < clearPassesMax; passes += 1)
+  for (let passes = 1; applies && last.found > last.rejected && passes < clearPassesMax; passes += 1)
     last = await pass();
   const { found, byField } = first;
   const entities = (count: number): string => `${count} ${count === 1 ? 'entity' : 'entities'}`;
-  output.answer({ applied: applies, found, byField, left: last.found, refusal: last.refusal }, () => {
+  output.answer({ applied: applies, found, byField, left: last.found, rejection: last.rejection }, () => {
     for (const [name, count] of Object.entries(byField))
       output.say(`${typeName}.${name}: in ${entities(count)}`);
     const done = type === undefined ? 'deleted' : 'cleared';
     if (!applies) return output.say(`${entities(found)} would be ${done}\n${dryRunNote}`);
     output.say(`${entities(Math.max(0, found - last.found))} ${done}, ${last.found} left`);
-    if (last.refusal !== null) output.say(`refused: ${last.refusal}`);
+    if (last.rejection !== null) output.say(`rejected: ${last.rejection}`);
   });
   if (!applies || last.found === 0) return exitCodes.ok;
-  return last.refused > 0 ? exitCodes.failedCheck : exitCodes.notConverged;
+  return last.rejected > 0 ? exitCodes.failedCheck : exitCodes.notConverged;
 }
 
 function showUndone({ id, result, first, reason, left }: UndoneEntity, output: Output): void {

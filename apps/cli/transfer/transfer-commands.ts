@@ -7,8 +7,8 @@ import { readCount, readNames, readTime, type Invocation } from '../commands/inv
 const load = () => import('./run-transfer.js');
 
 /** `atoll import`, `export`, `clear` and `undo`: all entities of a type. */
-export function addTransferCommands(program: Command, invocation: Invocation): void {
-  addEndpointOptions(program.command('import'))
+export function addTransferCommands(cli: Command, invocation: Invocation): void {
+  addEndpointOptions(cli.command('import'))
     .description('create entities from lines of JSON or CSV, in a file or on standard input')
     .argument('<type>')
     .argument('[file]')
@@ -22,17 +22,15 @@ export function addTransferCommands(program: Command, invocation: Invocation): v
       invocation.run(async (output) => (await load()).runImport(type, file, flags, output)),
     );
 
-  addEndpointOptions(program.command('export'))
+  addEndpointOptions(cli.command('export'))
     .description('write all entities of a type to standard output, as lines of JSON')
     .argument('<type>')
     .action((type: string, flags: EndpointFlags) =>
       invocation.run(async (output) => (await load()).runExport(type, flags, output)),
     );
 
-  addEndpointOptions(program.command('clear'))
-    .description(
-      'clear fields that were removed from the declaration, or delete the entities of a removed type',
-    )
+  addEndpointOptions(cli.command('clear'))
+    .description('clear fields that were removed from the schema, or delete the entities of a removed type')
     .argument('<type>')
     .argument('[fields...]', 'removed fields, and fields with removed properties')
     .option('--apply', 'make the changes; without it, they are only counted')
@@ -40,7 +38,7 @@ export function addTransferCommands(program: Command, invocation: Invocation): v
       invocation.run(async (output) => (await load()).runClear(type, fields, flags, output)),
     );
 
-  addEndpointOptions(program.command('undo'))
+  addEndpointOptions(cli.command('undo'))
     .description('give entities the values that they had before a mistake')
     .argument('<type>')
     .argument('[id]')

@@ -11,8 +11,8 @@ import { retryRead } from '@atoll/client/internal';
 import * as schema from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
-import { deleteAppliedEvents } from '@atoll/test/contracts/delete-applied-events.js';
-import { buildProgram } from '../program.js';
+import { compactAppliedEvents } from '@atoll/test/contracts/compact-applied-events.js';
+import { buildCli } from '../cli.js';
 import type { Streams } from '../terminal/output.js';
 import { importEntities } from './import-entities.js';
 import { readJsonLines } from './input-lines.js';
@@ -66,62 +66,71 @@ const types = schema.defineAtoll({
 });
 
 /** Two regions in memory. */
-interface System {
+interface Deployment {
   readonly servers: MemoryApiServers;
   readonly us: RegionClient;
   readonly eu: RegionClient;
 }
 
-async function startSystem(limits = {}): Promise<System> {
+async function startDeployment(limits = {}): Promise<Deployment> {
   const servers = await MemoryApiServers.started([], { us: types, eu: types }, limits);
   const connect = async (region: string): Promise<RegionClient> =>
     createRegionClient({ region, url: (await servers.listen(region)).base });
   return { servers, us: await connect('us'), eu: await connect('eu') };
 }
 
-async function stopSystem({ servers, us, eu }: System): Promise<void> {
+async function stopDeployment({ servers, us, eu }: Deployment): Promise<void> {
   for (const client of [us, eu]) client.close();
   await servers.stop();
 }
 
 const directory = mkdtempSync(join(tmpdir(), 'atoll-transfer-'));
 const [inputPath, rejectedPath] = [join(directory, 'input'), join(directory, 'rejected')];
-let system: System;
+let deployment: Deployment;
 beforeAll(async () => {
-  system = await startSystem();
+  deployment = await startDeployment();
 }, apiServerStartMillisMax);
 afterEach(() => {
-  system.servers.heal();
+  deployment.servers.heal();
   vi.restoreAllMocks();
 });
 afterAll(async () => {
   rmSync(directory, { recursive: true });
-  await stopSystem(system);
+  await stopDeployment(deployment);
 }, apiServerStartMillisMax);
 
 /** Runs `atoll …` with one endpoint. */
-async function atoll(args: readonly string[], { region, url } = system.us, streams: Partial<Streams> = {}) {
+async function atoll(
+  args: readonly string[],
+  { region, url } = deployment.us,
+  streams: Partial<Streams> = {},
+) {
   let code: number | undefined;
   const printed = { out: '', err: '' };
-  const program = buildProgram({
+  const cli = buildCli({
     streams: { out: (text) => (printed.out += text), err: (text) => (printed.err += text), ...streams },
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),
   });
-  await program.parseAsync([...args, '--endpoint', `${region}=${url}`], { from: 'user' });
+  await cli.parseAsync([...args, '--endpoint', `${region}=${url}`], { from: 'user' });
   return { code, ...printed, bad: printed.err.split('\n').filter((line) => line.startsWith('line ')) };
 }
 
 const jsonLines = (lines: readonly Json[]): string =>
   lines.map((line) => `${JSON.stringify(line)}\n`).join('');
 
-function importInto(type: string, input: string | Buffer | readonly Json[], flags = '', region = system.us) {
+function importInto(
+  type: string,
+  input: string | Buffer | readonly Json[],
+  flags = '',
+  region = deployment.us,
+) {
   writeFileSync(inputPath, typeof input === 'string' || Buffer.isBuffer(input) ? input : jsonLines(input));
   const args = ['import', type, inputPath, '--rejected', rejectedPath, ...flags.split(' ').filter(Boolean)];
   return atoll(args, region);
 }
 
-const valueOf = async (type: string, id: string, region = system.us): Promise<JsonObject | null> =>
+const valueOf = async (type: string, id: string, region = deployment.us): Promise<JsonObject | null> =>
   (await region.read({ type, id })).value;
 
 function change(region: RegionClient, type: string, id: string, ...operations: FieldOperation[]) {
@@ -129,7 +138,7 @@ function change(region: RegionClient, type: string, id: string, ...operations: F
   return retryRead(() => region.change({ type, id }, { operations }, { mutationId }));
 }
 
-const converge = ({ us, eu } = system) => awaitConvergence([us, eu], apiServerStartMillisMax);
+const converge = ({ us, eu } = deployment) => awaitConvergence([us, eu], apiServerStartMillisMax);
 const numbers = (length: number): number[] => Array.from({ length }, (_, index) => index);
 const summary = (created: number, changed: number, unchanged: number, rejected: number) =>
   expect.stringContaining(
@@ -137,7 +146,7 @@ const summary = (created: number, changed: number, unchanged: number, rejected: 
   );
 
 describe('atoll import', () => {
-  it('creates entities from exported and flat lines, and changes nothing when it is repeated', async () => {
+  it('creates entities from exported and flat lines, and changes nothing when it is retried', async () => {
     const lines: Json[] = [
       { id: 'a', value: { votes: 5 } },
       { id: 17, votes: 2, tags: null },
@@ -187,7 +196,7 @@ describe('atoll import', () => {
   ])('ends at the first line of %s, and writes nothing', async (_, input, message) => {
     const result = await importInto('card', input);
     expect(result).toMatchObject({ code: 2, bad: [], err: expect.stringContaining(`error: ${message}`) });
-    expect(result.err).not.toContain('repeat the import');
+    expect(result.err).not.toContain('retry the import');
     expect(await valueOf('card', 'wrong')).toBeNull();
   });
 
@@ -207,31 +216,31 @@ describe('atoll import', () => {
   it('keeps what a client has changed since an earlier run, and creates a deleted entity again', async () => {
     const lines = ['edited', 'deleted'].map((id) => ({ id, votes: 5 }));
     await importInto('card', lines);
-    await change(system.us, 'card', 'edited', { field: 'votes', op: 'increment', by: -5 });
-    await system.us.remove({ type: 'card', id: 'deleted' }, { mutationId: newMutationId('us') });
+    await change(deployment.us, 'card', 'edited', { field: 'votes', op: 'increment', by: -5 });
+    await deployment.us.remove({ type: 'card', id: 'deleted' }, { mutationId: newMutationId('us') });
     expect(await importInto('card', lines)).toMatchObject({ code: 1, out: summary(1, 0, 0, 1) });
     expect(await valueOf('card', 'edited')).toMatchObject({ votes: 0 });
     expect(await valueOf('card', 'deleted')).toMatchObject({ votes: 5 });
   });
 
-  it('keeps an entity whose events were deleted, and creates such a deleted one again', async () => {
-    const { us, servers } = system;
+  it('keeps an entity whose events were compacted, and creates such a deleted one again', async () => {
+    const { us, servers } = deployment;
     for (const id of ['kept', 'gone'])
       await change(us, 'old', id, { field: 'votes', op: 'increment', by: 1 });
     await us.remove({ type: 'old', id: 'gone' }, { mutationId: newMutationId('us') });
     await converge();
-    await deleteAppliedEvents(new MemoryEventLog(servers.databases.get('us')!), 'old');
+    await compactAppliedEvents(new MemoryEventLog(servers.databases.get('us')!), 'old');
     const lines: readonly (JsonObject & { id: string })[] = [
       { id: 'kept', votes: 5 },
       { id: 'gone', votes: 5, units: 3 },
     ];
     expect((await importInto('old', lines)).out).toEqual(summary(1, 0, 0, 1));
     expect(await valueOf('old', 'kept')).toMatchObject({ votes: 1 });
-    for (const { id } of lines) expect((await atoll(['history', 'old', id])).out).toContain('were deleted');
+    for (const { id } of lines) expect((await atoll(['history', 'old', id])).out).toContain('were compacted');
   });
 
   it('keeps a write that has survived a concurrent delete', async () => {
-    const { us, eu, servers } = system;
+    const { us, eu, servers } = deployment;
     await importInto('card', [{ id: 'survivor', votes: 5 }]);
     await converge();
     servers.cut();
@@ -249,7 +258,7 @@ describe('atoll import', () => {
     expect(await valueOf('card', 'twice')).toMatchObject({ votes: 3 });
   });
 
-  it('can be repeated if the schema changes a value', async () => {
+  it('can be retried if the value schema changes a value', async () => {
     const lines = [{ id: 'trimmed', title: ' Tea ', votes: 1 }];
     await importInto('card', lines);
     expect(await importInto('card', lines)).toMatchObject({ code: 0, out: summary(0, 0, 1, 0) });
@@ -267,7 +276,7 @@ describe('atoll import', () => {
 
   it.each(['us', 'eu'] as const)('writes a strong type in %s, also with several changes', async (name) => {
     const lines = numbers(8).map((at) => ({ id: `${name}${at}`, cents: 7, tags: numbers(at ? 1 : 2_100) }));
-    const imported = () => importInto('payment', lines, '', system[name]);
+    const imported = () => importInto('payment', lines, '', deployment[name]);
     expect(await imported()).toMatchObject({ code: 0, out: summary(8, 0, 0, 0) });
     expect(await imported()).toMatchObject({ code: 0, out: summary(0, 0, 8, 0) });
   });
@@ -282,7 +291,7 @@ describe('atoll import', () => {
   it('writes a bounded counter again after a delete', async () => {
     const imported = () => importInto('ticket', [{ id: 'again', left: 4 }]);
     await imported();
-    await system.us.remove({ type: 'ticket', id: 'again' }, { mutationId: newMutationId('us') });
+    await deployment.us.remove({ type: 'ticket', id: 'again' }, { mutationId: newMutationId('us') });
     expect(await imported()).toMatchObject({ bad: [], out: summary(1, 0, 0, 0) });
     expect(await valueOf('ticket', 'again')).toMatchObject({ left: { value: 4 } });
   });
@@ -290,13 +299,13 @@ describe('atoll import', () => {
   it('counts once if another region has imported the line, and does not write while that is unknown', async () => {
     const lines = [{ id: 'both', votes: 5 }];
     await converge();
-    system.servers.cut();
-    expect((await importInto('card', lines, '--alone', system.eu)).code).toBe(0);
+    deployment.servers.cut();
+    expect((await importInto('card', lines, '--alone', deployment.eu)).code).toBe(0);
     expect(await importInto('card', lines, '--max-wait 100')).toMatchObject({
       code: 5,
       err: expect.stringMatching(/too_stale.* eu\b.*\n.*add --alone/),
     });
-    system.servers.heal();
+    deployment.servers.heal();
     expect(await importInto('card', lines)).toMatchObject({ code: 0, out: summary(0, 0, 1, 0) });
     expect(await valueOf('card', 'both')).toMatchObject({ votes: 5 });
   });
@@ -323,7 +332,7 @@ describe('atoll import', () => {
     [['card', directory], 'it is a directory'],
     [['card', inputPath, '--rejected', join(inputPath, 'x')], 'cannot write'],
     [['card', inputPath, '--rejected', inputPath], '--rejected must name another file'],
-  ])('refuses wrong arguments, and keeps the input (%#)', async (args, message) => {
+  ])('rejects wrong arguments, and keeps the input (%#)', async (args, message) => {
     writeFileSync(inputPath, '{"id":"kept"}');
     expect(await atoll(['import', ...args])).toMatchObject({
       code: 2,
@@ -373,7 +382,7 @@ describe('atoll import --csv', () => {
     ['id,colour', 'card has no field "colour"; rename the column, or name it in --ignore'],
     ['id;votes', 'the header has no column "id": "id;votes"'],
     ['id,votes,votes', 'the header has the column "votes" twice'],
-  ])('refuses the header %s', async (header, message) => {
+  ])('rejects the header %s', async (header, message) => {
     const result = await importInto('card', `${header}\nh,1\n`, '--csv');
     expect(result).toMatchObject({ code: 2, err: expect.stringContaining(`error: ${message}`) });
   });
@@ -383,10 +392,10 @@ describe('an import whose requests fail', () => {
   /** Imports one card through a client whose batches pass `around`. */
   async function importCard(line: JsonObject, around: (send: () => Promise<void>) => Promise<void>) {
     const region: RegionClient = {
-      ...system.us,
+      ...deployment.us,
       async batch(changes, options) {
         const sent = Promise.withResolvers<Awaited<ReturnType<RegionClient['batch']>>>();
-        await around(async () => sent.resolve(await system.us.batch(changes, options)));
+        await around(async () => sent.resolve(await deployment.us.batch(changes, options)));
         return sent.promise;
       },
     };
@@ -415,7 +424,7 @@ describe('an import whose requests fail', () => {
 
   it('does not write over a client that is faster', async () => {
     const counts = await importCard({ id: 'race', votes: 5 }, async (send) => {
-      await change(system.us, 'card', 'race', { field: 'votes', op: 'increment', by: 1 });
+      await change(deployment.us, 'card', 'race', { field: 'votes', op: 'increment', by: 1 });
       await send();
     });
     expect([counts.rejected, await valueOf('card', 'race')]).toMatchObject([1, { votes: 1 }]);
@@ -435,14 +444,14 @@ describe('an import whose requests fail', () => {
 });
 
 describe('atoll export', () => {
-  let empty: System;
+  let empty: Deployment;
   beforeAll(async () => {
-    empty = await startSystem({ commandQueueMax: 50, commandQueueMin: 50 });
+    empty = await startDeployment({ commandQueueMax: 50, commandQueueMin: 50 });
   }, apiServerStartMillisMax);
-  afterAll(() => stopSystem(empty), apiServerStartMillisMax);
+  afterAll(() => stopDeployment(empty), apiServerStartMillisMax);
 
   it('gives empty regions equal values for every built-in policy', async () => {
-    const { us, eu, servers } = system;
+    const { us, eu, servers } = deployment;
     const member = { op: 'add', element: '018f0000-0000-7000-8000-000000000001' };
     await change(
       us,
@@ -492,7 +501,7 @@ describe('atoll export', () => {
   it('writes all pages of an import that overloaded the region, and stops when its reader is gone', async () => {
     const lines = numbers(1_100).map((at) => ({ id: String(10_000 + at), value: { count: at } }));
     expect(await importInto('hit', lines, '', empty.us)).toMatchObject({ code: 0 });
-    expect(await empty.us.text('/metrics')).toMatch(/^atoll_requests_refused_total\S* [1-9]/m);
+    expect(await empty.us.text('/metrics')).toMatch(/^atoll_requests_rejected_total\S* [1-9]/m);
     expect((await atoll(['export', 'hit'], empty.us)).out).toBe(jsonLines(lines));
 
     const reader = new AbortController();

@@ -52,7 +52,7 @@ export async function* undoChanges(options: UndoOptions): AsyncGenerator<readonl
     yield entities.map((entity) =>
       report(
         entity,
-        outcomeOf.get(entity) ?? { kind: 'refused', reason: reasonToSkip(entity) ?? '' },
+        outcomeOf.get(entity) ?? { kind: 'rejected', reason: reasonToSkip(entity) ?? '' },
         options.type,
       ),
     );
@@ -97,7 +97,7 @@ function targetOf(listed: ChangedInPeriod, options: UndoOptions): Target {
   };
 }
 
-const changedMeanwhile = 'it was changed during the undo; repeat the command';
+const changedMeanwhile = 'it was changed during the undo; retry the command';
 
 /**
  * The units of a bounded counter stand for things that were sold or delivered, and an undo cannot take that back. It writes them only
@@ -135,7 +135,7 @@ const results = {
 
 function report(entity: ChangedInPeriod, outcome: Outcome, type: EntityTypeDescription): UndoneEntity {
   const { id, first, earlier } = entity;
-  if (outcome.kind === 'refused') return { id, result: 'skipped', first, reason: outcome.reason, left: [] };
+  if (outcome.kind === 'rejected') return { id, result: 'skipped', first, reason: outcome.reason, left: [] };
   const counters = wantedOf(entity, type).movesUnits ? boundedCountersOf(earlier ?? {}, type) : [];
   const reservations = counters.flatMap(([field, { reserved = 0 }]) =>
     reserved === 0

@@ -6,7 +6,7 @@ import { retryRead } from '@atoll/client/internal';
 import { OperatingError } from '@atoll/core/errors.js';
 import * as schema from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
-import { buildProgram } from '../program.js';
+import { buildCli } from '../cli.js';
 import type { UndoneEntity } from './undo-changes.js';
 import { ValueWriter } from './value-writer.js';
 
@@ -69,13 +69,13 @@ afterAll(async () => {
 async function atoll(line: string) {
   let code: number | undefined;
   const printed = { out: '', err: '' };
-  const program = buildProgram({
+  const cli = buildCli({
     streams: { out: (text) => (printed.out += text), err: (text) => (printed.err += text) },
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),
   });
   const target = ['--endpoint', `us=${client('operator').url}`, '--token', tokenOf('operator')];
-  await program.parseAsync([...line.split(' '), ...target], { from: 'user' });
+  await cli.parseAsync([...line.split(' '), ...target], { from: 'user' });
   return { code, ...printed };
 }
 
@@ -164,7 +164,7 @@ describe('atoll undo', () => {
 
   it('skips what another caller changed later, and what was changed after --until', async () => {
     const ids = ['other', 'same', 'no-effect', 'earlier', 'only-other'];
-    for (const id of ids) await write(client('app'), `card/${id}`, [title('right')]);
+    for (const id of ids) await write(client('app'), `card/${id}`, [title('correct')]);
     const since = await now();
     for (const id of ['earlier', 'only-other']) await write(client('app'), `card/${id}`, [vote]);
     for (const id of ids.slice(0, 4)) await write(client('script'), `card/${id}`, [title('wrong')]);
@@ -184,7 +184,7 @@ describe('atoll undo', () => {
       '4 entities: 0 restored, 2 reverted, 0 deleted, 0 unchanged, 2 skipped',
       '',
     ]);
-    expect(await valueOf('card/earlier')).toMatchObject({ title: 'right', votes: 1 });
+    expect(await valueOf('card/earlier')).toMatchObject({ title: 'correct', votes: 1 });
     for (const id of ['other', 'same'])
       expect(await valueOf(`card/${id}`)).toMatchObject({ title: 'wrong', votes: 1 });
   });
@@ -203,7 +203,7 @@ describe('atoll undo', () => {
     expect(await valueOf('card/raced')).toMatchObject({ votes: 1 });
   });
 
-  it('waits for a region that is cut off, keeps its earlier change, and counts a retried command once', async () => {
+  it('waits for a partitioned region, keeps its earlier change, and counts a retried command once', async () => {
     const since = await now();
     servers.cut();
     const [legitimate, mistaken] = [newMutationId('eu'), newMutationId('us')];
@@ -216,8 +216,8 @@ describe('atoll undo', () => {
     await write(client('script', 'eu'), 'card/cut', [title('wrong'), vote], mistaken);
 
     const line = `card --since ${since} --until ${until} --caller script --apply`;
-    const refused = await atoll(`undo ${line} --max-wait 200`);
-    expect(refused).toMatchObject({ code: 5, out: '', err: expect.stringContaining('--alone') });
+    const rejected = await atoll(`undo ${line} --max-wait 200`);
+    expect(rejected).toMatchObject({ code: 5, out: '', err: expect.stringContaining('--alone') });
     servers.heal();
     expect(await resultsOf(line)).toEqual({ cut: 'reverted' });
     expect(await valueOf('card/cut')).toMatchObject({ title: null, tags: ['kept'], votes: 1 });
@@ -252,7 +252,7 @@ describe('atoll undo', () => {
   it('leaves bounded counters, custom policies and one-way fields, unless a delete has emptied them', async () => {
     const ids = ['changed', 'deleted', 'filled-again', 'sold-out'];
     for (const id of ids)
-      await write(client('app'), `stock/${id}`, [title('right'), units('increment', 10), best(5), click]);
+      await write(client('app'), `stock/${id}`, [title('correct'), units('increment', 10), best(5), click]);
     await write(client('app'), 'stock/deleted', [{ ...units('reserve', 2), forMillis: 600_000 }]);
     const since = await now();
     const script = client('script');
@@ -280,14 +280,14 @@ describe('atoll undo', () => {
       ],
     );
     expect(await Promise.all(ids.map((id) => valueOf(`stock/${id}`)))).toMatchObject([
-      { title: 'right', units: { value: 7 }, best: 9, clicks: 2 },
-      { title: 'right', units: { value: 8 }, best: 5, clicks: 0 },
-      { title: 'right', units: { value: 1 }, best: 5, clicks: 0 },
+      { title: 'correct', units: { value: 7 }, best: 9, clicks: 2 },
+      { title: 'correct', units: { value: 8 }, best: 5, clicks: 0 },
+      { title: 'correct', units: { value: 1 }, best: 5, clicks: 0 },
       { units: { value: 0 } },
     ]);
   });
 
-  it('refuses times without a zone, and a period that ends before it begins', async () => {
+  it('rejects times without a zone, and a period that ends before it begins', async () => {
     for (const time of ['15m', '2026-03-01', '2026-03-01T14:30', '2026-02-30T14:30Z', '2026-03-01T25:00Z'])
       await expect(atoll(`undo card --since ${time}`)).rejects.toThrow('a time with a zone');
     expect((await atoll('undo card --since 2026-03-01T14:30Z --until 2026-03-01T15:00+01:00')).code).toBe(2);

@@ -7,7 +7,7 @@ import type {
   ListedEntity,
   Problem,
 } from '@atoll/api/types.js';
-import { newMutationId, RequestRefused } from '@atoll/client';
+import { newMutationId, RequestRejected } from '@atoll/client';
 import type { CallOptions, RegionClient } from '@atoll/client/admin';
 import { backoffMillis, isAboutBody, retryRead } from '@atoll/client/internal';
 import { describeLeft, difference, hasSplice, type Difference, type LeftField } from './difference.js';
@@ -34,14 +34,14 @@ export type Outcome =
       /** These fields do not have their wanted value. */
       readonly left: readonly LeftField[];
     }
-  | { readonly kind: 'refused'; readonly reason: string };
+  | { readonly kind: 'rejected'; readonly reason: string };
 
 export interface ValueWriterOptions {
   readonly region: RegionClient;
   readonly type: EntityTypeDescription;
   /** True: do not wait for the events of other regions. */
   readonly isAlone: boolean;
-  /** How long a request is repeated while it makes no progress. */
+  /** How long a request is retried while it makes no progress. */
   readonly maxWaitMillis: number;
 }
 
@@ -52,7 +52,7 @@ interface Job {
   changes: BatchChange[];
   left: readonly LeftField[];
   /** What the stored changes have done so far. */
-  effect: Exclude<Outcome['kind'], 'refused'>;
+  effect: Exclude<Outcome['kind'], 'rejected'>;
   wasAbsent: boolean;
   /** The fewest operations that a read has shown to be missing, and the reads since then. */
   fewestOperations: number;
@@ -70,14 +70,14 @@ const stalenessMillisMax = 9_999_999;
 /**
  * Gives entities of one type their wanted values, in one region: it reads them, and sends the difference in batches.
  *
- * Each change has the version that it is based on as its precondition. So the work can be repeated at any time, also after a kill,
+ * Each change has the version that it is based on as its precondition. So the work can be retried at any time, also after a kill,
  * and no increment counts twice. A precondition holds only in one region. Therefore each read waits until it contains all writes
  * that any region had acknowledged when the writer was created.
  */
 export class ValueWriter {
   private readonly createdMillis = performance.now();
   private session: string | undefined;
-  /** The error of the request that is being repeated, for progress reports. */
+  /** The error of the request that is being retried, for progress reports. */
   waitingFor: string | undefined;
 
   constructor(private readonly options: ValueWriterOptions) {}
@@ -85,7 +85,7 @@ export class ValueWriter {
   /**
    * @param targets with different ids
    * @returns one outcome for each target, in their order
-   * @throws RequestRefused, NoResponse if the region refuses all requests, or makes no progress for `maxWaitMillis`
+   * @throws RequestRejected, NoResponse if the region rejects all requests, or makes no progress for `maxWaitMillis`
    */
   async write(targets: readonly Target[]): Promise<readonly Outcome[]> {
     const jobs = targets.map(newJob);
@@ -101,19 +101,19 @@ export class ValueWriter {
   }
 
   /**
-   * Repeats a read until the region has the writes of all others, and those of this writer.
+   * Retries a read until the region has the writes of all others, and those of this writer.
    *
    * @throws as `write`
    */
   async read<Result>(request: (options: CallOptions) => Promise<Result>): Promise<Result> {
     try {
-      return await this.repeat(() => {
+      return await this.retry(() => {
         const ageMillis = Math.min(Math.ceil(performance.now() - this.createdMillis), stalenessMillisMax);
-        const consistency = this.options.isAlone ? undefined : `bounded;max=${ageMillis}ms;else=refuse`;
+        const consistency = this.options.isAlone ? undefined : `bounded;max=${ageMillis}ms;else=reject`;
         return request({ session: this.session, consistency });
       });
     } catch (error) {
-      if (error instanceof RequestRefused && error.code === 'too_stale')
+      if (error instanceof RequestRejected && error.code === 'too_stale')
         error.message += '\nIf no other region has written these entities, add --alone';
       throw error;
     }
@@ -132,7 +132,7 @@ export class ValueWriter {
   private async planChanges(job: Job, present: ListedEntity): Promise<void> {
     const { region, type } = this.options;
     const { id, value, movesUnits, note, findObjection } = job.target;
-    if (present.quarantined) return refuse(job, 'an event of the entity is quarantined');
+    if (present.quarantined) return reject(job, 'an event of the entity is quarantined');
     const planned =
       value === null
         ? { changes: present.value === null ? [] : [[]], left: [] }
@@ -140,14 +140,14 @@ export class ValueWriter {
     job.left = planned.left;
     job.wasAbsent ||= present.value === null;
     if (planned.changes.length === 0 && planned.left.length === 0) return finish(job);
-    const objection = await this.repeat(() => findObjection(present, planned));
-    if (objection !== undefined) return refuse(job, objection);
+    const objection = await this.retry(() => findObjection(present, planned));
+    if (objection !== undefined) return reject(job, objection);
     if (planned.changes.length === 0) return finish(job);
 
     const operations = planned.changes.reduce((sum, change) => sum + change.length, 0);
     job.futileReads = operations < job.fewestOperations ? 0 : job.futileReads + 1;
     job.fewestOperations = Math.min(operations, job.fewestOperations);
-    if (job.futileReads === futileReadsMax) return refuse(job, 'other writes keep changing the entity');
+    if (job.futileReads === futileReadsMax) return reject(job, 'other writes keep changing the entity');
     const { version } = present;
     job.changes = planned.changes.map((change) => ({
       type: type.name,
@@ -164,14 +164,14 @@ export class ValueWriter {
     for (;;) {
       const sending = jobs.filter(({ changes }) => changes.length > 0);
       if (sending.length === 0) return;
-      await this.inHalves(sending, (some) => this.repeat(() => this.sendNext(some)));
+      await this.inHalves(sending, (some) => this.retry(() => this.sendNext(some)));
     }
   }
 
   /**
    * Sends the next change of each job. One that fails with a transient error, such as `overloaded`, keeps its mutation id.
    *
-   * @throws RequestRefused with that error if all changes fail so
+   * @throws RequestRejected with that error if all changes fail so
    */
   private async sendNext(jobs: readonly Job[]): Promise<void> {
     const changes = jobs.map((job) => job.changes[0] as BatchChange);
@@ -185,27 +185,27 @@ export class ValueWriter {
       if (outcome.ok) advance(job, outcome.write);
       else if (outcome.error.retryable) transient.push(outcome.error);
       else if (outcome.error.code === 'precondition_failed') job.changes = [];
-      else refuse(job, reasonOf(outcome.error, job));
+      else reject(job, reasonOf(outcome.error, job));
     }
-    if (transient.length === jobs.length) throw new RequestRefused(transient[0] as Problem);
+    if (transient.length === jobs.length) throw new RequestRejected(transient[0] as Problem);
   }
 
-  /** A region refuses a whole request that is too large, or has one malformed part or quarantined entity. Halving finds it. */
+  /** A region rejects a whole request that is too large, or has one malformed part or quarantined entity. Halving finds it. */
   private async inHalves(jobs: readonly Job[], work: (some: readonly Job[]) => Promise<void>): Promise<void> {
     try {
       await work(jobs);
     } catch (error) {
-      const isQuarantined = error instanceof RequestRefused && error.code === 'entity_quarantined';
+      const isQuarantined = error instanceof RequestRejected && error.code === 'entity_quarantined';
       if (!(error instanceof BatchTooLarge) && !isAboutBody(error) && !isQuarantined) throw error;
       const job = jobs[0] as Job;
       if (jobs.length > 1)
         for (const half of slices(jobs, Math.ceil(jobs.length / 2))) await this.inHalves(half, work);
-      else if (error instanceof RequestRefused) refuse(job, reasonOf(error.problem, job));
-      else refuse(job, `a value has more than ${batchBodyBytesMax} bytes`);
+      else if (error instanceof RequestRejected) reject(job, reasonOf(error.problem, job));
+      else reject(job, `a value has more than ${batchBodyBytesMax} bytes`);
     }
   }
 
-  private async repeat<Result>(request: () => Promise<Result>): Promise<Result> {
+  private async retry<Result>(request: () => Promise<Result>): Promise<Result> {
     const attempt = (): Promise<Result> =>
       request().catch((error: unknown) => {
         this.waitingFor = (error as Error).message;
@@ -250,10 +250,13 @@ function finish(job: Job): void {
   job.outcome = { kind: job.effect, left: job.left };
 }
 
-function refuse(job: Job, reason: string): void {
+function reject(job: Job, reason: string): void {
   job.changes = [];
   const isPartial = job.effect !== 'unchanged';
-  job.outcome = { kind: 'refused', reason: isPartial ? `${reason} (a part of the value is stored)` : reason };
+  job.outcome = {
+    kind: 'rejected',
+    reason: isPartial ? `${reason} (a part of the value is stored)` : reason,
+  };
 }
 
 /** Names the field of the operation that the problem is about. */

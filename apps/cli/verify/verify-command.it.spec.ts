@@ -13,7 +13,7 @@ import {
 import { counter, custom, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
-import { buildProgram } from '../program.js';
+import { buildCli } from '../cli.js';
 import { exitCodes } from '../terminal/exit.js';
 
 let calls = 0;
@@ -27,7 +27,7 @@ const wordOf = (name: string, apply: (value: string, word: string) => string) =>
     decide: (_value, { value }) => ({ change: value as string }),
     apply,
   });
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: {
     item: entity({
       fields: { count: counter(), title: lastWriterWins(z.string()) },
@@ -47,12 +47,12 @@ const urls = {} as Record<Region, string>;
 const logs: PostgresEventLog[] = [];
 let servers: MemoryApiServers;
 let admins: RegionClient[] = [];
-const clients = {} as Record<Region, AtollClient<typeof declaration>>;
+const clients = {} as Record<Region, AtollClient<typeof schema>>;
 
 async function listen(region: Region): Promise<void> {
   urls[region] = (await servers.listen(region)).base;
   clients[region]?.close();
-  clients[region] = connectAtoll<typeof declaration>({
+  clients[region] = connectAtoll<typeof schema>({
     regions: { [region]: urls[region] },
     nearest: region,
   });
@@ -67,14 +67,11 @@ async function listen(region: Region): Promise<void> {
 beforeAll(async () => {
   const stack = inject('devStack');
   for (const region of names) databases[region] = await OwnDatabase.create(stack, stack.regions[0]!.region);
-  servers = await MemoryApiServers.onPostgres(
-    { us: declaration, eu: declaration, ap: declaration },
-    async (options) => {
-      const log = await openPostgresEventLog({ ...options, url: databases[options.region as Region].url });
-      logs.push(log);
-      return log;
-    },
-  );
+  servers = await MemoryApiServers.onPostgres({ us: schema, eu: schema, ap: schema }, async (options) => {
+    const log = await openPostgresEventLog({ ...options, url: databases[options.region as Region].url });
+    logs.push(log);
+    return log;
+  });
   for (const region of names) await listen(region);
 });
 afterAll(async () => {
@@ -87,13 +84,13 @@ afterAll(async () => {
 async function atoll(...args: string[]): Promise<{ readonly code: number; readonly out: string }> {
   const result = { code: -1, out: '' };
   const print = (text: string): void => void (result.out += text);
-  const program = buildProgram({
+  const cli = buildCli({
     streams: { out: print, err: () => undefined },
     signalExitCode: () => undefined,
     onExit: (code) => (result.code = code),
   });
   const endpoints = names.map((region) => `${region}=${urls[region]}`);
-  await program.parseAsync(['verify', ...args, '--endpoint', ...endpoints], { from: 'user' });
+  await cli.parseAsync(['verify', ...args, '--endpoint', ...endpoints], { from: 'user' });
   return result;
 }
 
@@ -134,20 +131,20 @@ const damages: Readonly<Record<string, readonly [string, (id: string) => string]
   'event-changed': ['log', inEvent(`bytes = ${raisedEvent}`)],
   'event-unreadable': ['log', inEvent(`bytes = '\\xff' || bytes`)],
   'event-rehashed': ['log', inEvent(`bytes = ${raisedEvent}, hash = sha256(${raisedEvent})`)],
-  base: ['result', (id) => `update atoll.base set state = ${raisedState}; ${inRow(raised)(id)}`],
+  base: ['result', (id) => `update atoll.base_snapshot set state = ${raisedState}; ${inRow(raised)(id)}`],
   busy: ['row', inRow(raised)],
 };
 const written = Object.keys(damages).filter((id) => id !== 'added');
 
 /** What retention makes of the entity `base`. */
-const deleteEvents = `
-  insert into atoll.base (events, shard, entity_type, entity_id, state)
+const compactEvents = `
+  insert into atoll.base_snapshot (events, shard, entity_type, entity_id, state)
   select 2, shard, type, id, convert_to(format('{"known":%s,"state":%s,"untilMillis":0}', atoll.parse_value(state) -> 'seen', convert_from(state, 'UTF8')), 'UTF8')
   from atoll.entity where id = 'base';
   with deleted as (delete from atoll.event where entity_id = 'base' returning *)
-  insert into atoll.last_deleted (seq, until_millis, shard, actor, entity_type) select seq, 0, shard, actor, entity_type from deleted`;
+  insert into atoll.last_compacted (seq, until_millis, shard, actor, entity_type) select seq, 0, shard, actor, entity_type from deleted`;
 
-/** Repeats the command if a region has responded too late, which happens on a busy machine. */
+/** Retries the command if a region has responded too late, which happens on a busy machine. */
 async function completely(...args: string[]): ReturnType<typeof atoll> {
   const result = await atoll(...args);
   return /not compared|not respond|owner/.test(result.out) ? completely(...args) : result;
@@ -175,7 +172,7 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
   await sql('eu', `create table earlier as select * from atoll.entity where id = 'earlier'`);
   await Promise.all(written.map((id) => clients.ap.session().item.change(id, increment)));
   await converged();
-  for (const region of names) await sql(region, deleteEvents);
+  for (const region of names) await sql(region, compactEvents);
   expect(await findings()).toEqual({});
 
   servers.links.isolate('us', ['eu', 'ap']);
@@ -191,8 +188,8 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
       await sql(region, statement(id));
       expected[`${region} item/${id}`] = cause;
     }
-  // Otherwise eu has the right state of `busy` in memory, and stores it again.
-  await servers.restart('eu', declaration);
+  // Otherwise eu has the correct state of `busy` in memory, and stores it again.
+  await servers.restart('eu', schema);
   await listen('eu');
 
   let isWriting = true;
@@ -218,7 +215,7 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
     const { code, out } = await completely('--deep', '--repair', '--apply');
     expect([code, out]).toEqual([
       exitCodes.failedCheck,
-      expect.stringMatching(/impure\/a in eu: impure .*: refused/),
+      expect.stringMatching(/impure\/a in eu: impure .*: rejected/),
     ]);
     expect(await findings(), out).toEqual(
       Object.fromEntries(names.map((region) => [`${region} impure/a`, 'impure'])),
@@ -254,7 +251,7 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
   for (const region of names) expect(servers.at(region).reported).toEqual([]);
 });
 
-it.each([[['--apply']], [['--from', 'us']], [['other']]])('refuses %j', async (args) => {
+it.each([[['--apply']], [['--from', 'us']], [['other']]])('rejects %j', async (args) => {
   expect((await atoll(...args)).code).toBe(exitCodes.usage);
 });
 

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { NoResponse, RequestRefused } from '@atoll/client';
+import { NoResponse, RequestRejected } from '@atoll/client';
 import {
   repair,
   verify,
@@ -42,9 +42,9 @@ const exitCodeOfOutcome = {
   incomplete: exitCodes.notConverged,
 };
 
-export function addVerifyCommand(program: Command, invocation: Invocation): void {
+export function addVerifyCommand(cli: Command, invocation: Invocation): void {
   addEndpointOptions(
-    program
+    cli
       .command('verify')
       .description(
         'compare the entities of all regions; exits with 1 if they differ, with 5 if it is incomplete',
@@ -58,7 +58,10 @@ export function addVerifyCommand(program: Command, invocation: Invocation): void
       '--apply',
       'with --repair: make the change, and verify again; without it, only show what would change',
     )
-    .option('--from <region>', 'with --repair: trust this region where no hash proves an event or a base')
+    .option(
+      '--from <region>',
+      'with --repair: trust this region where no hash proves an event or a base snapshot',
+    )
     .action((type: string | undefined, id: string | undefined, flags: VerifyFlags) =>
       invocation.run(async (output) => {
         if (!flags.repair && (flags.apply || flags.from !== undefined))
@@ -103,7 +106,7 @@ async function verifyInFirst(
   } catch (error) {
     const isDown =
       error instanceof NoResponse ||
-      (error instanceof RequestRefused && (error.retryable || error.code === 'database_replaced'));
+      (error instanceof RequestRejected && (error.retryable || error.code === 'database_replaced'));
     if (!isDown || regions.length === 1) throw error;
     output.warn(`${region.region} cannot verify: ${error.message}`);
     return verifyInFirst(regions.slice(1), request, output);
@@ -117,7 +120,7 @@ async function repairIn(
   { from, apply }: VerifyFlags,
 ): Promise<Pick<RepairOutcome, 'state' | 'reason'>> {
   const region = regions.find((one) => one.region === finding.region);
-  if (!region) return { state: 'refused', reason: `the command has no endpoint of ${finding.region}` };
+  if (!region) return { state: 'rejected', reason: `the command has no endpoint of ${finding.region}` };
   if (from === finding.region && finding.cause === 'result') return { state: 'sound', reason: null };
   try {
     return await repair(region, finding, {
@@ -126,10 +129,10 @@ async function repairIn(
     });
   } catch (error) {
     const isOfEntity =
-      error instanceof RequestRefused &&
+      error instanceof RequestRejected &&
       error.code !== 'permission_denied' &&
       error.code !== 'invalid_request';
-    if (isOfEntity || error instanceof NoResponse) return { state: 'refused', reason: error.message };
+    if (isOfEntity || error instanceof NoResponse) return { state: 'rejected', reason: error.message };
     throw error;
   }
 }

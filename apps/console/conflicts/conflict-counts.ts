@@ -11,9 +11,9 @@ async function readCounts(region: string): Promise<readonly ConflictCount[]> {
   return (await readOf<{ readonly fields: readonly ConflictCount[] }>(region, 'conflicts/summary')).fields;
 }
 
-/** Entities with conflicts that a person must decide. */
-const countForPeople = (counts: readonly ConflictCount[]): number =>
-  counts.reduce((sum, { decision, entities }) => sum + (decision === 'person' ? entities : 0), 0);
+/** Entities with conflicts that a user must decide. */
+const countForUsers = (counts: readonly ConflictCount[]): number =>
+  counts.reduce((sum, { decision, entities }) => sum + (decision === 'user' ? entities : 0), 0);
 
 /** The open conflicts of each field, as each region counts them. */
 export class ConflictCounts extends RegionPoll<readonly ConflictCount[]> {
@@ -27,7 +27,7 @@ export class ConflictCounts extends RegionPoll<readonly ConflictCount[]> {
     return answering.find((region) => region === this.chosen.value) ?? answering[0];
   });
   readonly shown = computed(() => this.answers.value.get(this.source.value ?? '') ?? []);
-  readonly forPeople = computed(() => countForPeople(this.shown.value));
+  readonly forUsers = computed(() => countForUsers(this.shown.value));
   /** Regions that answer, and count other conflicts than the source: changes have not arrived in one of them. */
   readonly differing = computed(() =>
     this.regions.filter((region) => {

@@ -5,7 +5,7 @@ import { NewestResponses } from '../newest-responses.js';
 import { groupConflicts } from './subjects.js';
 
 const conflictsPerPage = 50;
-/** A longer list grows only on request, so that a page that stays open does not grow without end. */
+/** A longer list grows only on request, so that a screen that stays open does not grow without end. */
 const conflictsMax = 500;
 
 /**

@@ -24,7 +24,7 @@ import { hasSeen, newestFirst } from '../entities/merge-histories.js';
 import { operationsToRestore, operationToConfirm } from './restore.js';
 import { describeSide, isDelete, operationsOf, sidesOf, type Subject } from './subjects.js';
 
-/** One of the results that a person can choose. */
+/** One of the results that a user can choose. */
 export interface Choice {
   /** What is kept, such as `10:00`. */
   readonly text: string;
@@ -39,10 +39,10 @@ export interface Choice {
 const entriesMax = 50;
 const conflictsMax = 100;
 
-/** What a person must know to decide the conflicts of one field of an entity, and the decision. */
+/** What a user must know to decide the conflicts of one field of an entity, and the decision. */
 export class DecisionView {
   private readonly present = signal<EntityHere | undefined>(undefined);
-  /** The value of the entity when the page was opened. */
+  /** The value of the entity when the screen was opened. */
   private readonly opened = signal<JsonObject | null | undefined>(undefined);
   /** The values that the field had then, if there were several. */
   private readonly siblings = signal<readonly Json[] | undefined>(undefined);
@@ -114,7 +114,7 @@ export class DecisionView {
       const present = this.present.value ?? (await readEntity(region, start));
       const body = { operations: change === 'delete' ? [] : change, observed: present.version };
       if (change === 'delete') await deleteEntity(region, start, present.version);
-      // The region refuses a first decision that would leave the conflict open. A later one is an ordinary change.
+      // The region rejects a first decision that would leave the conflict open. A later one is an ordinary change.
       else if (decided.value === undefined) await resolveConflict(region, start.conflicts[0].id, body);
       else await changeEntity(region, start, body);
       decided.value = text;

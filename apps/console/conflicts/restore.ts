@@ -48,7 +48,7 @@ function operationsFor(policy: Json, removed: Json, present: Json): readonly Jso
   }
 }
 
-/** An operation that changes nothing, but says that a person has seen the entity as it is. `undefined` if there is none. */
+/** An operation that changes nothing, but says that a user has seen the entity as it is. `undefined` if there is none. */
 export function operationToConfirm(
   description: EntityTypeDescription,
   present: JsonObject | null,

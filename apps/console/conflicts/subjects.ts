@@ -51,7 +51,7 @@ export function describeSide(side: ConflictSide, field: string): string {
 /**
  * The sides of all conflicts, each value once. Of one writer only the last change counts: it had seen the earlier ones.
  *
- * @param regions in the order in which every page shows them
+ * @param regions in the order in which every screen shows them
  */
 export function sidesOf({ conflicts, field }: Subject, regions: readonly string[]): readonly ConflictSide[] {
   const byWriter = new Map<string, ConflictSide>();

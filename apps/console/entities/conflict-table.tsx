@@ -34,7 +34,7 @@ export function ConflictTable({ conflicts, regions }: ConflictTableProps) {
                 </td>
                 <td>
                   {describeResult(conflict)}
-                  {isForPerson(conflict) && (
+                  {isForUser(conflict) && (
                     <>
                       {': '}
                       <Link href={`/conflicts/${id}`}>decide</Link>
@@ -76,7 +76,7 @@ export function callerName(caller: string | null): string {
 }
 
 /** Whether no rule could decide: all values are kept, or an edit brought a deleted entity back. */
-function isForPerson({ field, low, high, resolvedBy }: Conflict): boolean {
+function isForUser({ field, low, high, resolvedBy }: Conflict): boolean {
   if (resolvedBy !== null) return false;
   const kept = [low, high].filter((side) => side.kept === true);
   return kept.length === 2 || (field === '*' && !kept.some(isDelete));

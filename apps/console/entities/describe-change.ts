@@ -28,14 +28,14 @@ export function describeChange(field: string, change: Json): string {
 function describeAction({ kind, by, to }: JsonObject): string {
   if (kind === 'increment') return signed(Number(by));
   if (kind === 'spend') return signed(-Number(by));
-  if (kind === 'transfer') return `right to ${String(by)} given to ${String(to).replace(/~.*/, '')}`;
+  if (kind === 'transfer') return `escrow of ${String(by)} given to ${String(to).replace(/~.*/, '')}`;
   return String(kind);
 }
 
 /** The text of a value that does not exist. */
 export const missing = '–';
 
-/** A value for people: without quotes, and siblings as alternatives. */
+/** A value for display: without quotes, and siblings as alternatives. */
 export function formatValue(value: Json | undefined): string {
   if (value === undefined || value === null) return missing;
   if (typeof value === 'string') return value;
@@ -65,7 +65,7 @@ export const policyWords: Readonly<Record<string, string>> = {
   'last-writer-wins': 'Last write wins',
   'max-register': 'The highest value stays',
   'min-register': 'The lowest value stays',
-  'multi-value': 'All values stay until a person decides',
+  'multi-value': 'All values stay until a user decides',
   'ordered-status': 'The furthest state stays',
   'remove-wins-set': 'Removals win over concurrent adds',
   text: 'Edits merge',

@@ -124,7 +124,7 @@ function Undo({ command }: { readonly command: string }) {
   );
 }
 
-/** Which region lacks what, in one sentence each. */
+/** What each region is missing, in one sentence each. */
 function describeDifference(view: EntityView, description: EntityTypeDescription): string {
   const { regions, rows, failures, answers } = view;
   const silent = regions.filter((region) => failures.value.has(region));
@@ -137,7 +137,7 @@ function describeDifference(view: EntityView, description: EntityTypeDescription
     const from = formatList(new Set(missing.map(({ entry }) => entry.origin)));
     const atLeast = view.hasOlder.value && missing.at(-1) === rows.value.at(-1) ? 'at least ' : '';
     return [
-      `${region} lacks ${atLeast}${missing.length === 1 ? '1 change' : `${missing.length} changes`} of ${from}.`,
+      `${region} is missing ${atLeast}${missing.length === 1 ? '1 change' : `${missing.length} changes`} of ${from}.`,
     ];
   });
   if (sentences.length === 0 && answering.length > 1) {
@@ -278,7 +278,7 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
   const { regions } = view;
   const entries = rows.map(({ entry }) => entry);
   const graph = drawGraph(entries, regions);
-  const deletedUntil = view.deletedUntil.value;
+  const compactedUntil = view.compactedUntil.value;
   return (
     <section>
       <h2>History</h2>
@@ -347,9 +347,10 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
           Older changes
         </button>
       )}
-      {deletedUntil !== undefined && (
+      {compactedUntil !== undefined && (
         <p class="note">
-          Changes up to <time>{formatMoment(deletedUntil)}</time> may be missing: they were deleted or erased.
+          Changes up to <time>{formatMoment(compactedUntil)}</time> may be missing: they were compacted or
+          erased.
         </p>
       )}
     </section>

@@ -4,7 +4,7 @@ import { EntityView } from './entity-view.js';
 
 /** Responses to reads of the entity, in the order of the requests. Those of other requests are empty. */
 let reads: { readonly respond: (coupon: string) => void; readonly fail: () => void }[];
-let page: { notify: () => void };
+let changes: { notify: () => void };
 
 const json = (body: object, status = 200): Response => new Response(JSON.stringify(body), { status });
 
@@ -26,10 +26,10 @@ beforeEach(() => {
     class {
       addEventListener(event: string, handle: (message: { readonly data: string }) => void): void {
         const change: Partial<RegionChange> = { region: 'us' };
-        if (event === 'change') page = { notify: () => handle({ data: JSON.stringify(change) }) };
+        if (event === 'change') changes = { notify: () => handle({ data: JSON.stringify(change) }) };
       }
       close(): void {
-        page = { notify: () => undefined };
+        changes = { notify: () => undefined };
       }
     },
   );
@@ -43,7 +43,7 @@ afterEach(() => {
 async function readTwice(): Promise<EntityView> {
   const view = new EntityView(['us'], { type: 'cart', id: '1' });
   for (const count of [1, 2]) {
-    page.notify();
+    changes.notify();
     await vi.runAllTimersAsync();
     expect(reads).toHaveLength(count);
   }

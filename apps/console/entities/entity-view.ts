@@ -19,7 +19,7 @@ export interface RegionAnswer {
   /** `after` of the next older page; `null` if there is none. */
   readonly next: string | null;
   /** See `HistoryPage`. */
-  readonly deletedUntil: string | null;
+  readonly compactedUntil: string | null;
   readonly conflicts: readonly Conflict[];
 }
 
@@ -48,7 +48,7 @@ export class EntityView {
   readonly answers = signal<ReadonlyMap<string, RegionAnswer>>(new Map());
   /** Regions without an answer, with the reason. What they answered before stays. */
   readonly failures = signal<ReadonlyMap<string, string>>(new Map());
-  /** Newest first. While changes travel, each region can know conflicts and resolutions that others lack. */
+  /** Newest first. While changes travel, each region can know conflicts and resolutions that others do not have. */
   readonly conflicts = computed(() => {
     const found = new Map<string, Conflict>();
     for (const conflict of [...this.answers.value.values()].flatMap(({ conflicts }) => conflicts))
@@ -58,18 +58,18 @@ export class EntityView {
   readonly rows = computed(() =>
     mergeHistories(
       new Map(
-        Array.from(this.answers.value, ([region, { entries, next, deletedUntil }]) => [
+        Array.from(this.answers.value, ([region, { entries, next, compactedUntil }]) => [
           region,
-          { entries, hasMore: next !== null, deletedUntil },
+          { entries, hasMore: next !== null, compactedUntil },
         ]),
       ),
     ),
   );
   readonly hasOlder = computed(() => [...this.answers.value.values()].some(({ next }) => next !== null));
-  /** Up to this time, a region may have deleted events. */
-  readonly deletedUntil = computed(() =>
+  /** Up to this time, a region may have compacted events. */
+  readonly compactedUntil = computed(() =>
     [...this.answers.value.values()]
-      .flatMap(({ deletedUntil }) => deletedUntil ?? [])
+      .flatMap(({ compactedUntil }) => compactedUntil ?? [])
       .toSorted()
       .at(-1),
   );
@@ -136,7 +136,7 @@ export class EntityView {
       const { conflicts } = await readConflicts(region, { ...this.entity, limit: conflictsMax });
       return () => {
         const history = withOlder(newest, this.answers.value.get(region));
-        this.setAnswer(region, { entity, ...history, deletedUntil: newest.deletedUntil, conflicts });
+        this.setAnswer(region, { entity, ...history, compactedUntil: newest.compactedUntil, conflicts });
       };
     };
     await this.attempt(region, request, this.responses.request(region));

@@ -36,7 +36,7 @@ it('finds a delete that has won against a later change', () => {
   expect(findDeletion([answer('us', null, event('update', 3), deleted, created)])?.entry).toBe(deleted);
 });
 
-it('names the delete that has removed the last value, not an earlier one or a repetition', () => {
+it('names the delete that has removed the last value, not an earlier one or a retry', () => {
   const last = event('delete', 4);
   const entries = [event('delete', 5), last, event('update', 3), deleted, created];
   expect(findDeletion([answer('us', null, ...entries)])?.entry).toBe(last);

@@ -5,7 +5,7 @@ import { newestFirst } from './merge-histories.js';
 /** A delete that is in effect in at least one region. */
 export interface Deletion {
   readonly entry: HistoryEntry;
-  /** Regions that lack the delete, or have a change that has brought the entity back. */
+  /** Regions that do not have the delete, or have a change that has brought the entity back. */
   readonly existsIn: readonly string[];
 }
 

@@ -52,11 +52,11 @@ describe('the history of an entity', () => {
     expect(mergeHistories(histories).map(({ entry }) => entry.dot)).toEqual([last.dot, right.dot]);
   });
 
-  it('does not take an event for missing that a region may have deleted', () => {
+  it('does not take an event for missing that a region may have compacted', () => {
     const rows = mergeHistories(
       new Map([
         ['us', { entries: all, hasMore: false }],
-        ['eu', { entries: [left], hasMore: false, deletedUntil: new Date(3).toISOString() }],
+        ['eu', { entries: [left], hasMore: false, compactedUntil: new Date(3).toISOString() }],
       ]),
     );
     expect(rows.map(({ knownIn }) => knownIn.has('eu'))).toEqual([true, false, true, false]);
@@ -87,7 +87,7 @@ it.each([
   ['enable', 'field enabled'],
   [{ update: 'AQ==' }, 'field edited'],
   [{ action: { kind: 'spend', by: 1 } }, 'field −1'],
-  [{ action: { kind: 'transfer', by: 2, to: 'eu~1' } }, 'field right to 2 given to eu'],
+  [{ action: { kind: 'transfer', by: 2, to: 'eu~1' } }, 'field escrow of 2 given to eu'],
   [{ mine: 1 }, 'field {"mine":1}'],
 ])('describes the change %j as %s', (change, words) => {
   expect(describeChange('field', change)).toBe(words);

@@ -5,7 +5,7 @@ export interface HistoryRow {
   readonly entry: HistoryEntry;
   /** Regions that have applied it. */
   readonly appliedIn: ReadonlySet<string>;
-  /** Regions that list it, or have deleted no event of its age. Of others, nothing is known. */
+  /** Regions that list it, or have compacted no event of its age. Of others, nothing is known. */
   readonly knownIn: ReadonlySet<string>;
 }
 
@@ -16,7 +16,7 @@ export interface RegionHistory {
   /** Whether there are older ones. */
   readonly hasMore: boolean;
   /** See `HistoryPage`. */
-  readonly deletedUntil?: string | null;
+  readonly compactedUntil?: string | null;
 }
 
 export const newestFirst = (a: HistoryEntry, b: HistoryEntry): number =>
@@ -34,14 +34,15 @@ export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): r
   const ends = [...histories.values()].flatMap(({ entries, hasMore }) => (hasMore ? entries.slice(-1) : []));
   const end = ends.toSorted(newestFirst)[0];
   const shown = [...byDot.values()].filter((entry) => end === undefined || newestFirst(entry, end) <= 0);
-  const regions = Array.from(histories, ([region, { entries, deletedUntil }]) => ({
+  const regions = Array.from(histories, ([region, { entries, compactedUntil }]) => ({
     region,
     states: new Map(entries.map(({ dot, state }) => [dot, state])),
-    deletedUntilMillis: deletedUntil ? Date.parse(deletedUntil) : -Infinity,
+    compactedUntilMillis: compactedUntil ? Date.parse(compactedUntil) : -Infinity,
   }));
   return shown.toSorted(newestFirst).map((entry) => {
     const known = regions.filter(
-      ({ states, deletedUntilMillis }) => states.has(entry.dot) || entry.time.wallMillis > deletedUntilMillis,
+      ({ states, compactedUntilMillis }) =>
+        states.has(entry.dot) || entry.time.wallMillis > compactedUntilMillis,
     );
     const applied = known.filter(({ states }) => ['applied', 'erased'].includes(states.get(entry.dot) ?? ''));
     return {

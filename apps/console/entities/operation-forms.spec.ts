@@ -56,7 +56,7 @@ it.each([...type.fields])('offers operations for %s that its policy accepts', (f
   for (const form of forms) {
     const outcome = decide(policy, buildOperation(field, form, { key: 'a', text: valueFor(form) }));
     // An empty stock has nothing to take.
-    expect(outcome).toBe(form.op === 'spend' ? 'insufficient_rights' : 'accepted');
+    expect(outcome).toBe(form.op === 'spend' ? 'insufficient_escrow' : 'accepted');
   }
 });
 
@@ -83,7 +83,7 @@ it('lets each region change any declared type in Play', () => {
     ];
     for (const operation of actions.flatMap(({ operations }) => operations))
       expect(decide(type.fields.get(field)!.policy, operation), JSON.stringify(operation)).toMatch(
-        /^(accepted|insufficient_rights)$/,
+        /^(accepted|insufficient_escrow)$/,
       );
   }
 });

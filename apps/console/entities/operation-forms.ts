@@ -3,9 +3,9 @@ import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { isObject } from './describe-change.js';
 
-/** One operation of a merge policy, and the argument that a person enters for it. */
+/** One operation of a merge policy, and the argument that a user enters for it. */
 export interface OperationForm {
-  /** For people: `Set to`. */
+  /** The label: `Set to`. */
   readonly name: string;
   readonly op: string;
   /** `undefined`: the operation needs none. */
@@ -16,7 +16,7 @@ export interface OperationForm {
   readonly key: 'none' | 'inside' | 'itself';
 }
 
-/** The operations that a person can enter for a field. Empty for texts and own policies, which need a program. */
+/** The operations that a user can enter for a field. Empty for texts and own policies, which need a program. */
 export function formsOf(policy: Json): readonly OperationForm[] {
   if (!isObject(policy)) return [];
   const input = inputOf(policy['schema'] ?? null);

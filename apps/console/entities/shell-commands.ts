@@ -8,7 +8,7 @@ export const commandToUndo = (entity: EntityRef, sinceMillis: number): string =>
   commandFor(`undo --since ${new Date(sinceMillis).toISOString()} --apply`, entity);
 
 /**
- * Clients choose ids. One that contains a quote or begins with `--` must not do anything else on the machine of the person who
+ * Clients choose ids. One that contains a quote or begins with `--` must not do anything else on the machine of the user who
  * pastes the command.
  */
 function commandFor(command: string, { type, id }: EntityRef): string {

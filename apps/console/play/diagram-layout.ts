@@ -10,7 +10,7 @@ export interface ChangeOnItsWay {
   readonly arrivals: ReadonlyMap<string, number>;
 }
 
-export interface RefusedChange {
+export interface RejectedChange {
   readonly region: string;
   readonly label: string;
   readonly at: number;

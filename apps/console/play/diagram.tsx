@@ -58,7 +58,7 @@ function useNow(session: PlaySession): number {
 function Drawing({ session, width }: { readonly session: PlaySession; readonly width: number }) {
   const { regions } = session;
   const changes = session.changes.value;
-  const refused = session.refused.value;
+  const rejected = session.rejected.value;
   const cuts = session.cuts.value;
   const arrived = changes.flatMap(({ arrivals }) => [...arrivals.values()]);
   const now = Math.max(
@@ -78,7 +78,7 @@ function Drawing({ session, width }: { readonly session: PlaySession; readonly w
     return left + card / 2 + index * (card + link);
   });
   const xOf = (region: string): number => columns[regions.indexOf(region)] ?? 0;
-  const labelled = [...changes, ...refused].map(({ at }) => at);
+  const labelled = [...changes, ...rejected].map(({ at }) => at);
   const others = [...arrived, ...cuts.flatMap(({ from, until }) => [from, until ?? from]), now];
   const scale = createTimeScale(labelled, others, start);
   const yOf = (seconds: number): number => top + scale(seconds);
@@ -131,8 +131,8 @@ function Drawing({ session, width }: { readonly session: PlaySession; readonly w
           </Label>
         </g>
       ))}
-      {refused.map(({ region, at }) => (
-        <g key={at} class="refused">
+      {rejected.map(({ region, at }) => (
+        <g key={at} class="rejected">
           <path d={crossAt(xOf(region), yOf(at))} />
           <Label
             x={xOf(region)}
@@ -141,7 +141,7 @@ function Drawing({ session, width }: { readonly session: PlaySession; readonly w
             isNarrow={isNarrow}
             isFirst={region === regions[0]}
           >
-            refused
+            rejected
           </Label>
         </g>
       ))}
@@ -236,16 +236,16 @@ function timesToShow(times: readonly number[], yOf: (seconds: number) => number)
 }
 
 /** The same as the drawing, for screen readers. */
-function sentencesOf({ changes, refused, regions }: PlaySession): readonly string[] {
+function sentencesOf({ changes, rejected, regions }: PlaySession): readonly string[] {
   const told = changes.value.map(({ from, at, label, arrivals }) => {
     const last = Math.max(...arrivals.values());
     const way =
       arrivals.size < regions.length ? 'waits for a link' : `is everywhere after ${(last - at).toFixed(1)} s`;
     return { at, text: `${from}: ${label || 'a change'}, ${way}` };
   });
-  const refusals = refused.value.map(({ region, at, label }) => ({
+  const rejections = rejected.value.map(({ region, at, label }) => ({
     at,
-    text: `${region}: ${label} refused`,
+    text: `${region}: ${label} rejected`,
   }));
-  return [...told, ...refusals].toSorted((a, b) => a.at - b.at).map(({ text }) => text);
+  return [...told, ...rejections].toSorted((a, b) => a.at - b.at).map(({ text }) => text);
 }

@@ -13,19 +13,19 @@ import {
 import { noticeableMillis } from '../format.js';
 import { NewestResponses } from '../newest-responses.js';
 import type { Action, Phase, Row, Situation } from './situation.js';
-import type { ChangeOnItsWay, CutPeriod, RefusedChange } from './diagram-layout.js';
+import type { ChangeOnItsWay, CutPeriod, RejectedChange } from './diagram-layout.js';
 
 /** The result of the last change in a region, if it is worth showing. */
 export interface Outcome {
   readonly text: string;
   /** Whether the region has not answered yet. */
   readonly isPending?: boolean;
-  /** Error code, if the change was refused. */
+  /** Error code, if the change was rejected. */
   readonly code: string | undefined;
   readonly message?: string;
 }
 
-/** A region that cannot decide alone waits for others for this time. Long enough for slow links, and a person waits for it. */
+/** A region that cannot decide alone waits for others for this time. Long enough for slow links, and a user waits for it. */
 const maxWaitMillisDefault = 1_000;
 /** Between the steps of a situation, so that each can be followed. */
 const stepMillis = 900;
@@ -38,13 +38,13 @@ export class PlaySession {
   readonly silent = signal<readonly string[]>([]);
   readonly links = signal<LinksState>({ links: [], isSlow: true, inUse: null });
   readonly changes = signal<readonly ChangeOnItsWay[]>([]);
-  readonly refused = signal<readonly RefusedChange[]>([]);
+  readonly rejected = signal<readonly RejectedChange[]>([]);
   readonly cuts = signal<readonly CutPeriod[]>([]);
   readonly outcomes = signal<ReadonlyMap<string, Outcome>>(new Map());
   /** Rows of each region before a link was cut, and before the first was connected again. */
   readonly rowsAtCut = signal<ReadonlyMap<string, readonly Row[]>>(new Map());
   readonly rowsAtConnect = signal<ReadonlyMap<string, readonly Row[]>>(new Map());
-  /** The last error that concerns the whole page, as a sentence. */
+  /** The last error that concerns the whole screen, as a sentence. */
   readonly problem = signal<string | undefined>(undefined);
   /** True while the steps of the situation run by themselves. */
   readonly isPlaying = signal(false);
@@ -71,8 +71,8 @@ export class PlaySession {
 
   /** By region: how many changes of the others have not arrived. */
   readonly missing = computed(() => {
-    const lackedBy = (region: string) => this.changes.value.filter(({ arrivals }) => !arrivals.has(region));
-    return new Map(this.regions.map((region) => [region, lackedBy(region).length] as const));
+    const missingIn = (region: string) => this.changes.value.filter(({ arrivals }) => !arrivals.has(region));
+    return new Map(this.regions.map((region) => [region, missingIn(region).length] as const));
   });
   private readonly isComplete = computed(() =>
     [...this.missing.value.values()].every((count) => count === 0),
@@ -135,7 +135,7 @@ export class PlaySession {
     this.isPlaying.value = true;
     const run = (this.run += 1);
     if (cuts === 'none') this.hasStory.value = true;
-    else await this.cutOff(cuts);
+    else await this.cutLinks(cuts);
     for (const { region, actions } of steps) {
       await new Promise((resolve) => setTimeout(resolve, stepMillis));
       if (run !== this.run) return;
@@ -147,7 +147,7 @@ export class PlaySession {
     this.isAsTold.value = true;
   }
 
-  private async cutOff(which: 'all' | 'last'): Promise<void> {
+  private async cutLinks(which: 'all' | 'last'): Promise<void> {
     const last = this.regions.at(-1) ?? '';
     if (which === 'all') return this.setCut(true);
     for (const other of this.regions.slice(0, -1)) await this.setCut(true, [other, last]);
@@ -191,9 +191,9 @@ export class PlaySession {
     });
     await this.until(() => this.regions.every((region) => this.followed.value.has(region)));
     await Promise.all(this.situation.first.map((action) => this.make(this.regions[0] ?? '', action)));
-    const refusal = this.outcomes.value.get(this.regions[0] ?? '')?.message;
-    if (refusal !== undefined) {
-      this.problem.value = `The first change was refused: ${refusal}`;
+    const rejection = this.outcomes.value.get(this.regions[0] ?? '')?.message;
+    if (rejection !== undefined) {
+      this.problem.value = `The first change was rejected: ${rejection}`;
       return;
     }
     await this.until(() => this.changes.value.length > 0 && this.isComplete.value && this.areEqual.value);
@@ -217,7 +217,7 @@ export class PlaySession {
       await work();
       this.problem.value = undefined;
     } catch (error) {
-      // The page says by itself that the links are in use.
+      // The screen says by itself that the links are in use.
       if (error instanceof RequestFailed && error.code === 'in_use') return;
       this.problem.value = error instanceof Error ? error.message : String(error);
     }
@@ -246,8 +246,8 @@ export class PlaySession {
     } catch (error) {
       if (!(error instanceof RequestFailed)) throw error;
       const { code, message } = error;
-      this.refused.value = [...this.refused.value, { region, label, at: this.now() }];
-      this.setOutcome(region, { text: 'Refused', code, message });
+      this.rejected.value = [...this.rejected.value, { region, label, at: this.now() }];
+      this.setOutcome(region, { text: 'Rejected', code, message });
     } finally {
       clearTimeout(waiting);
     }
@@ -274,10 +274,10 @@ export class PlaySession {
     for (const entity of this.entities) void this.read(region, entity);
   }
 
-  private arrive({ region, notice }: RegionChange): void {
+  private arrive({ region, notification }: RegionChange): void {
     if (!this.regions.includes(region)) return;
-    this.add(notice.dot, region);
-    void this.read(region, notice);
+    this.add(notification.dot, region);
+    void this.read(region, notification);
   }
 
   /** Records that a region has a change. The region of the change itself can have it first by its response, or by its feed. */

@@ -75,13 +75,13 @@ function Actions({ session, region, row }: ActionsProps) {
 }
 
 function State({ session, region }: Pick<CardProps, 'session' | 'region'>) {
-  const lacking = session.missing.value.get(region) ?? 0;
+  const missingCount = session.missing.value.get(region) ?? 0;
   if (!session.followed.value.has(region)) return <Mark kind="broken">No answer</Mark>;
   const outcome = session.outcomes.value.get(region);
   if (outcome !== undefined && session.phase.value === 'apart')
     return <OutcomeMark session={session} {...outcome} />;
-  if (lacking === 0) return <Mark kind="fine">Has all changes</Mark>;
-  return <Mark kind="waits">Lacks {lacking === 1 ? '1 change' : `${lacking} changes`}</Mark>;
+  if (missingCount === 0) return <Mark kind="fine">Has all changes</Mark>;
+  return <Mark kind="waits">Missing {missingCount === 1 ? '1 change' : `${missingCount} changes`}</Mark>;
 }
 
 function OutcomeMark({
@@ -96,7 +96,7 @@ function OutcomeMark({
   return (
     <Mark kind="broken">
       <span title={message}>
-        {text}: {situation.refusal?.(namesOf(regions)) ?? code.replaceAll('_', ' ')}
+        {text}: {situation.rejection?.(namesOf(regions)) ?? code.replaceAll('_', ' ')}
       </span>
     </Mark>
   );

@@ -5,7 +5,7 @@ import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
 export interface Action {
   /** On a button. */
   readonly name: string;
-  /** What it does, for people who do not see the row that it belongs to. */
+  /** What it does, for users who do not see the row that it belongs to. */
   readonly description: string;
   /** In the diagram. */
   readonly label: string;
@@ -24,7 +24,7 @@ export interface Action {
 export const electionMillisMax = 8_000;
 
 /** The sentence of most situations in the phase `travelling`. */
-export const travelling = 'The regions are connected, and send each other the changes that they lack.';
+export const travelling = 'The regions are connected, and send each other the changes that they do not have.';
 
 /** One value of the entity, as a client of one region shows it. */
 export interface Row {
@@ -87,8 +87,8 @@ export interface Situation {
   rows(values: Values, region: number): readonly Row[];
   /** What is true now, and what the visitor can do next. */
   sentence(state: StoryState): ComponentChildren;
-  /** Why a region that is cut off refuses a change. Default: the words of the error code. */
-  refusal?(names: RegionNames): ComponentChildren;
+  /** Why a partitioned region rejects a change. Default: the words of the error code. */
+  rejection?(names: RegionNames): ComponentChildren;
   /** A further step that the visitor decides about, when all regions are equal again. */
   decision?(rows: readonly Row[]): Action | undefined;
 }

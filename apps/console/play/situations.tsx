@@ -141,7 +141,7 @@ const lastItem: Situation = {
       {
         label: 'Tin of tea',
         text: `${left} left`,
-        hint: left === 0 ? '' : here === 0 ? 'no right' : 'right to sell',
+        hint: left === 0 ? '' : here === 0 ? 'no escrow' : 'in escrow',
         actions: [{ ...buy, isDisabled: left === 0 }],
       },
     ];
@@ -154,15 +154,15 @@ const lastItem: Situation = {
       case 'ready':
         return (
           <>
-            One tin of tea is left. <strong>{us} holds the right to sell it.</strong> The others have to ask{' '}
-            {us} for this right. What if they cannot reach it?
+            One tin of tea is left. <strong>{us} holds it in escrow.</strong> The others have to ask {us} for
+            it. What if they cannot reach it?
           </>
         );
       case 'apart':
         return (
           <>
             The regions cannot reach each other, and three customers want the last tin.{' '}
-            {isSold && <strong>Only one region holds the right to sell it, so it is sold once.</strong>}
+            {isSold && <strong>Only one region holds it in escrow, so it is sold once.</strong>}
           </>
         );
       case 'travelling':
@@ -173,7 +173,7 @@ const lastItem: Situation = {
             <strong>Sold once.</strong>{' '}
             {isAsTold && (
               <>
-                {eu} and {ap} refused, because they did not hold the right to sell it.{' '}
+                {eu} and {ap} rejected, because they did not hold it in escrow.{' '}
               </>
             )}
             No region promised a tin that was already sold.
@@ -181,7 +181,7 @@ const lastItem: Situation = {
         );
     }
   },
-  refusal: ([us]) => <>{us} has the right</>,
+  rejection: ([us]) => <>{us} holds the escrow</>,
 };
 
 function chooseSlot(slot: string, name = slot): Action {
@@ -236,7 +236,7 @@ const meeting: Situation = {
       case 'ready':
         return (
           <>
-            Three people see the same meeting. <strong>What if two of them move it at the same time,</strong>{' '}
+            Three users see the same meeting. <strong>What if two of them move it at the same time,</strong>{' '}
             while their regions cannot reach each other?
           </>
         );
@@ -262,8 +262,8 @@ const meeting: Situation = {
           </>
         ) : (
           <>
-            <strong>Neither wins: both are kept,</strong> because no rule can know which one is right. Choose
-            one, in any region.
+            <strong>Neither wins: both are kept,</strong> because no rule can know which one is correct.
+            Choose one, in any region.
           </>
         );
     }
@@ -350,8 +350,8 @@ const viewing: Situation = {
       case 'apart':
         return differ ? (
           <>
-            <strong>The phone knows only the old position, and shows that it lacks a change.</strong> You can
-            watch anyway. Connect the regions to see which position stays.
+            <strong>The phone knows only the old position, and shows that it is missing a change.</strong> You
+            can watch anyway. Connect the regions to see which position stays.
           </>
         ) : (
           'The regions cannot reach each other. You go on watching.'
@@ -392,7 +392,7 @@ const tills = ['Till 1', 'Till 2', 'Till 3'] as const;
 const payment: Situation = {
   path: 'payment',
   title: 'One payment',
-  question: 'Why does a region refuse?',
+  question: 'Why does a region reject?',
   types: ['payment'],
   clients: tills,
   first: [
@@ -431,7 +431,7 @@ const payment: Situation = {
       case 'apart':
         return (
           <>
-            {us} and {eu} are a majority, and go on. <strong>{ap} is alone, and refuses</strong> instead of
+            {us} and {eu} are a majority, and go on. <strong>{ap} is alone, and rejects</strong> instead of
             capturing the payment a second time.
           </>
         );
@@ -447,7 +447,7 @@ const payment: Situation = {
         );
     }
   },
-  refusal: () => 'no majority',
+  rejection: () => 'no majority',
 };
 
 /** The same value, written to a field of each type. */

@@ -55,7 +55,7 @@ it('has a runbook for each problem of a region', () => {
     incompatibleTypes: ['cart'],
     incompatibleVersion: '1, 3',
   };
-  const problems = [noResponseOf('ap', 'refused'), ...problemsOf(topology, [link as unknown as LinkInfo])];
+  const problems = [noResponseOf('ap', 'rejected'), ...problemsOf(topology, [link as unknown as LinkInfo])];
   expect(problems).toHaveLength(8);
   for (const { runbook } of problems)
     expect(

@@ -5,7 +5,7 @@ import {
   problemsOf,
   readLastVerification,
   readLinks,
-  readMembers,
+  readVoters,
   readShards,
   readTopology,
   warningsOf,
@@ -35,7 +35,7 @@ export interface RegionStatus {
 interface ShardCounts {
   /** Strong shards that the region leads; `undefined` while the owner of a shard does not respond. */
   readonly led: number | undefined;
-  /** Whether a shard has had an election. A type can become strong before its declaration says so. */
+  /** Whether a shard has had an election. A type can become strong before its schema says so. */
   readonly hasElected: boolean;
   readonly all: readonly ShardInfo[];
 }
@@ -61,11 +61,11 @@ async function countShards(region: string): Promise<ShardCounts | undefined> {
   try {
     const all = await readShards(adminOf(region));
     // `all` names the leaders only of the shards of the process that responds.
-    const members = await readMembers(adminOf(region));
-    const led = members.shards.filter(({ leader }) => leader === region).length;
+    const voters = await readVoters(adminOf(region));
+    const led = voters.shards.filter(({ leader }) => leader === region).length;
     return {
-      led: members.shards.length < all.length ? undefined : led,
-      hasElected: members.shards.some(({ promised }) => promised !== ''),
+      led: voters.shards.length < all.length ? undefined : led,
+      hasElected: voters.shards.some(({ promised }) => promised !== ''),
       all,
     };
   } catch (error) {

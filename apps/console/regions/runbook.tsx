@@ -4,7 +4,7 @@ import { parseMarkdown, type Block } from './markdown.js';
 
 let runbooks: Promise<Readonly<Record<string, string>>> | undefined;
 
-/** The runbooks, from the program that serves this page: the network can be the problem. */
+/** The runbooks, from the CLI that serves the console: the network can be the problem. */
 function loadRunbooks(): Promise<Readonly<Record<string, string>>> {
   runbooks ??= fetch('/runbooks.json').then(
     (response) => response.json() as Promise<Readonly<Record<string, string>>>,

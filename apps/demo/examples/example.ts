@@ -18,11 +18,11 @@ export interface ExampleClient {
   /** An entity id that is unique to this run, also if the data of an earlier run was kept. */
   id(name: string): string;
   write(region: string, entity: EntityRef, ...operations: FieldOperation[]): Promise<WriteResult>;
-  /** Returns false if the region has too little escrow for the operation. @throws CommandFailed for any other refusal */
+  /** Returns false if the region has too little escrow for the operation. @throws CommandFailed for any other rejection */
   tryWrite(region: string, entity: EntityRef, operation: FieldOperation): Promise<boolean>;
   /** Tries one strong read; `undefined` if the region cannot reach a majority. */
   tryReadStrong(region: string, entity: EntityRef): Promise<EntityRead | undefined>;
-  /** Repeats a strong read until it succeeds. */
+  /** Retries a strong read until it succeeds. */
   readStrong(region: string, entity: EntityRef): Promise<EntityRead>;
   /** Sets a field if the entity has not changed since `read`. Returns whether it did. */
   compareAndSet(region: string, read: EntityRead, field: string, value: Json): Promise<boolean>;

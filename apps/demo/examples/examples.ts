@@ -152,7 +152,7 @@ function set(values: Readonly<Record<string, string | number>>) {
 
 const meeting: Example = {
   name: 'meeting slot',
-  summary: 'both values are kept until a person decides',
+  summary: 'both values are kept until a user decides',
   entity: (client) => ({ type: 'meeting', id: client.id('meeting') }),
   async whilePartitioned(client) {
     const [us, eu] = client.regions;
@@ -269,19 +269,19 @@ const dns: Example = {
   ],
 };
 
-/** Number of regions that refused a strong read during the cut, and number of successful captures. */
-const paymentOutcomes = new WeakMap<ExampleClient, { refused: number; captured: number }>();
+/** Number of regions that rejected a strong read during the partition, and number of successful captures. */
+const paymentOutcomes = new WeakMap<ExampleClient, { rejected: number; captured: number }>();
 
 const payment: Example = {
   name: 'payment',
   summary:
-    'captured once, although all regions try at the same time; without a majority, a region refuses strong reads',
+    'captured once, although all regions try at the same time; without a majority, a region rejects strong reads',
   entity: (client) => ({ type: 'payment', id: client.id('payment') }),
   prepare: (client) => client.write(client.regions[0], payment.entity(client), ...set({ cents: 4_200 })),
   async whilePartitioned(client) {
     const reads = client.regions.map((region) => client.tryReadStrong(region, payment.entity(client)));
-    const refused = (await Promise.all(reads)).filter((read) => read === undefined).length;
-    paymentOutcomes.set(client, { refused, captured: 0 });
+    const rejected = (await Promise.all(reads)).filter((read) => read === undefined).length;
+    paymentOutcomes.set(client, { rejected, captured: 0 });
   },
   async afterHeal(client) {
     const [us] = client.regions;
@@ -289,19 +289,19 @@ const payment: Example = {
     for (const region of client.regions) await client.readStrong(region, payment.entity(client));
     const attempts = client.regions.map((region) => client.compareAndSet(region, read, 'capturedBy', region));
     const captured = (await Promise.all(attempts)).filter(Boolean).length;
-    paymentOutcomes.set(client, { refused: paymentOutcomes.get(client)?.refused ?? 0, captured });
+    paymentOutcomes.set(client, { rejected: paymentOutcomes.get(client)?.rejected ?? 0, captured });
   },
   show: (value) =>
     value === null
       ? '-'
       : `${Number(value['cents'])} cents, ${capturedBy(value) ? `captured by ${capturedBy(value)}` : 'open'}`,
   expect(client, { afterwards: decided = {} }) {
-    const { refused, captured } = paymentOutcomes.get(client) ?? { refused: 0, captured: 0 };
+    const { rejected, captured } = paymentOutcomes.get(client) ?? { rejected: 0, captured: 0 };
     const alone = new Set(client.regions).size === 1;
     return [
       {
         what: 'no region serves a strong read without a majority',
-        holds: refused === (alone ? 0 : client.regions.length),
+        holds: rejected === (alone ? 0 : client.regions.length),
       },
       {
         what: `1 of ${client.regions.length} attempts captures the payment (found: ${captured})`,

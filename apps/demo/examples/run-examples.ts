@@ -39,7 +39,7 @@ export interface ExamplesContext {
 
 /**
  * Runs all examples in parallel, phase by phase: prepare, write while all links are cut, heal, write again. Reads every region
- * after each phase. Writes of different regions during the cut are concurrent.
+ * after each phase. Writes of different regions during the partition are concurrent.
  */
 export async function runExamples(
   context: ExamplesContext,

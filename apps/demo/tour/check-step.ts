@@ -61,7 +61,7 @@ export async function checkTour(step: CheckStep): Promise<TourFindings> {
       duplicates: countDuplicates(evidence),
     },
     moves: retail.counts.moves,
-    cutSeconds: retail.cutSeconds,
+    partitionSeconds: retail.partitionSeconds,
     examples: examples.map(({ name, passed, expectations, table }) => ({
       name,
       passed,
@@ -133,7 +133,7 @@ function failuresOf(
     [found.doubleApplied === 0, `${found.doubleApplied} commands were applied twice`],
     [historyCheck.phantoms === 0, `${historyCheck.phantoms} effects have no acknowledged write`],
     [historyCheck.checked.unknown === 0, `${historyCheck.checked.unknown} commands have an unknown outcome`],
-    [historyCheck.checked.failed === 0, `${historyCheck.checked.failed} commands were refused`],
+    [historyCheck.checked.failed === 0, `${historyCheck.checked.failed} commands were rejected`],
     [conflicts.sameInAllRegions, 'the regions recorded different conflicts'],
     [conflicts.equalsOracle, 'the recorded conflicts differ from those that follow from the events'],
     [!isLarge || conflicts.recorded >= conflictsMin, `only ${conflicts.recorded} conflicts were recorded`],

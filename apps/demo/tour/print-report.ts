@@ -1,7 +1,7 @@
 import type { Output } from '@atoll/cli/terminal/output.js';
 import type { TourReport } from './report.js';
 
-/** Prints the report for people. */
+/** Prints the report as text. */
 export function printReport(report: TourReport, output: Output): void {
   const {
     conflicts: conflicts,
@@ -10,7 +10,7 @@ export function printReport(report: TourReport, output: Output): void {
     concurrency,
     retries,
     moves,
-    cutSeconds,
+    partitionSeconds,
     historyCheck,
   } = report;
   const choose = (holds: boolean, yes: string, no: string): string => (holds ? yes : no);
@@ -39,7 +39,7 @@ export function printReport(report: TourReport, output: Output): void {
           '  customers who moved to another region',
           `${moves.customers}, ${moves.readTheirWrites} read their own writes`,
         ],
-        ['  all links cut', `for ${cutSeconds} s`],
+        ['  all links cut', `for ${partitionSeconds} s`],
         [
           'document',
           `${document.transactions} transactions, ${document.longestChain} hops between the writers`,

@@ -44,7 +44,7 @@ export async function readEvidence(
   );
 }
 
-/** Finds lost and repeated writes, and adds the final values to the recorded history. */
+/** Finds lost and duplicate writes, and adds the final values to the recorded history. */
 export function checkWrites(
   evidence: readonly RegionEvidence[],
   recorder: HistoryRecorder,

@@ -33,24 +33,24 @@ export interface ReplayStep {
 export interface ReplayedLines {
   readonly counts: ReplayCounts;
   /** How long all links were cut. */
-  readonly cutSeconds: number;
+  readonly partitionSeconds: number;
   readonly seconds: number;
-  /** Mutation ids of the replayed commands, without the coupons that are granted during the cut. */
+  /** Mutation ids of the replayed commands, without the coupons that are granted during the partition. */
   readonly mutationIds: ReadonlySet<string>;
 }
 
 /**
- * Everything runs on one machine. At full load the lag between regions would be the time that processes wait for a processor.
+ * Everything runs on one machine. At full load the lag between regions would be the time that processes wait for a CPU.
  * The minimum lets the tour end on a machine that is busy with other programs.
  */
 const load = { busyShare: 0.5, perSecondMin: 200, perSecondMax: 1_000 };
-/** Carts that get a coupon in both regions during the cut. Each causes a conflict. */
+/** Carts that get a coupon in both regions during the partition. Each causes a conflict. */
 const couponCarts = 130;
-const cutFrom = 0.35;
-const cutUntil = 0.65;
+const partitionFrom = 0.35;
+const partitionUntil = 0.65;
 /** The lag is measured from this share of the replay on, when the processes have compiled their busy functions. */
 const measureFrom = 0.1;
-/** And again from this share on, when the regions have caught up after the cut. */
+/** And again from this share on, when the regions have caught up after the partition. */
 const measureAgainFrom = 0.75;
 
 /** The counters before the replay. They are not 0 if the data of an earlier run was kept. */
@@ -103,20 +103,20 @@ export async function replayLines(step: ReplayStep): Promise<ReplayedLines> {
   const printing = printProgress(replay, output);
   void progress.reached(measureFrom).then(() => probe.begin());
   const replaying = replayRetail(replay);
-  const cutting = cutInTheMiddle({ ...step, replay, longest });
-  const [cutSeconds] = await Promise.all([cutting, replaying]);
+  const partitioning = partitionInTheMiddle({ ...step, replay, longest });
+  const [partitionSeconds] = await Promise.all([partitioning, replaying]);
   const seconds = (performance.now() - begun) / 1000;
   await printing;
   const { again, elsewhere, raced } = counts.retried;
   output.say(
     `   ${counts.commands} commands, ${Math.round(counts.commands / seconds)} per second; sent twice on purpose: ` +
-      `${again} to the same region, ${elsewhere} to another, ${raced} to two regions that were cut off from each other`,
+      `${again} to the same region, ${elsewhere} to another, ${raced} to two regions during a network partition`,
   );
   const isOfLines = (field: string | null): boolean => field !== null && field !== 'coupon';
   const written = recorder.operations.filter(({ kind, field }) => kind === 'increment' && isOfLines(field));
   return {
     counts,
-    cutSeconds,
+    partitionSeconds,
     seconds,
     mutationIds: new Set(written.map(({ mutationId }) => mutationId ?? '')),
   };
@@ -131,12 +131,12 @@ async function printProgress({ progress }: RetailReplay, output: Output): Promis
   }
 }
 
-async function cutInTheMiddle(
+async function partitionInTheMiddle(
   step: ReplayStep & { readonly replay: RetailReplay; readonly longest: readonly [string, string] },
 ): Promise<number> {
   const { stack, output, recorder, probe, replay, longest } = step;
-  // Some lines are replayed only during the cut: the others alone do not reach the end.
-  await replay.progress.reached(cutFrom);
+  // Some lines are replayed only during the partition: the others alone do not reach the end.
+  await replay.progress.reached(partitionFrom);
   await probe.pause();
   const begun = performance.now();
   await cutAll(stack);
@@ -145,7 +145,7 @@ async function cutInTheMiddle(
   try {
     await grantCoupons(step, longest);
     await raceLines(replay, longest);
-    await replay.progress.reached(cutUntil);
+    await replay.progress.reached(partitionUntil);
   } finally {
     await healAll(stack);
     recorder.fault('heal', 'every link', 'both ways');

@@ -66,7 +66,7 @@ export interface TourReport extends TourRun {
   };
   readonly moves: ReplayCounts['moves'];
   /** How long all links were cut. */
-  readonly cutSeconds: number;
+  readonly partitionSeconds: number;
   readonly examples: readonly Pick<ExampleResult, 'name' | 'passed' | 'expectations' | 'table'>[];
   readonly historyCheck: RunResult;
 }

@@ -5,7 +5,7 @@ import { addDevOptions } from '@atoll/cli/commands/dev.js';
 import { readCount, type Invocation } from '@atoll/cli/commands/invocation.js';
 import type { DevFlags } from '@atoll/cli/dev/dev.js';
 import { usage } from '@atoll/cli/terminal/exit.js';
-import { tourDeclarationSource } from '../programs.js';
+import { tourSchemaSource } from '../programs.js';
 import { documentFileDefault, retailFileDefault } from './tour-files.js';
 
 interface TourFlags extends DevFlags {
@@ -17,9 +17,9 @@ interface TourFlags extends DevFlags {
 }
 
 /** `npm start`: starts regions on this machine and runs the tour. */
-export function addTourCommand(program: Command, invocation: Invocation): void {
+export function addTourCommand(cli: Command, invocation: Invocation): void {
   addDevOptions(
-    program
+    cli
       .command('tour')
       .description(
         'start regions on this machine, replay real data while the links are cut, and check the result in every region',
@@ -58,8 +58,8 @@ export function addTourCommand(program: Command, invocation: Invocation): void {
         const input = await readTourInput(flags);
         return runDev(flags, {
           output,
-          programName: invocation.programName,
-          defaultDeclaration: tourDeclarationSource,
+          cliName: invocation.cliName,
+          defaultSchema: tourSchemaSource,
           askBefore:
             flags.report === undefined
               ? 'Press Enter for a tour in the terminal: real data, cut links, and a check of every region.'

@@ -8,7 +8,7 @@ import { inspectDatabase } from '@atoll/adapters/postgres/requirements/inspect-d
 import { keyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
 import type { Environment } from '../config/find-settings.js';
-import { loadDeclaration } from '../config/load-declaration.js';
+import { loadSchema } from '../config/load-schema.js';
 import { readSettings, withNamesOfFile } from '../config/read-settings.js';
 import { SettingsError, type Settings } from '../config/settings.js';
 import { kafkaSettingsOf } from '../kafka/kafka-settings.js';
@@ -32,16 +32,25 @@ export async function checkDeployment(
   environment: Environment,
   file?: string,
 ): Promise<readonly CheckResult[]> {
-  // Each process has its own address, so the settings of a region may lack it.
+  // Each process has its own address, so the settings of a region may omit it.
   const settings = await orSettingsError(
     readSettings({ ATOLL_ADVERTISE: 'localhost:1', ...environment }, file),
   );
   if (settings instanceof SettingsError)
     return [{ name: 'settings', result: 'failed', found: settings.message }];
-  const { system, region, shards, standby, copyOf, postgresUrl: url } = settings;
-  const [declaration, types] = await checkDeclaration(settings);
+  const { deployment, region, shards, standby, cloneOf, postgresUrl: url } = settings;
+  const [schema, types] = await checkSchema(settings);
   const [database, kafka, peers, certificates] = await Promise.all([
-    inspectDatabase({ url, system, region, shards, standby, copyOf, types, applicationName: 'atoll doctor' }),
+    inspectDatabase({
+      url,
+      deployment,
+      region,
+      shards,
+      standby,
+      cloneOf,
+      types,
+      applicationName: 'atoll doctor',
+    }),
     checkClusters(settings),
     checkPeers(settings),
     checkCertificates(settings),
@@ -54,9 +63,9 @@ export async function checkDeployment(
     {
       name: 'settings',
       result: 'ok',
-      found: `region ${region} of the system ${system}, with ${shards} shards`,
+      found: `region ${region} of the deployment ${deployment}, with ${shards} shards`,
     },
-    declaration,
+    schema,
     ...certificates,
     ...resultsOf('Postgres', database.problems, database.facts.join(', ')),
     ...kafka,
@@ -93,9 +102,9 @@ function resultsOf(
   }));
 }
 
-async function checkDeclaration({ config }: Settings): Promise<readonly [CheckResult, EntityTypes?]> {
+async function checkSchema({ config }: Settings): Promise<readonly [CheckResult, EntityTypes?]> {
   const name = 'entity types';
-  const declared = await orSettingsError(loadDeclaration(config));
+  const declared = await orSettingsError(loadSchema(config));
   if (declared instanceof SettingsError) return [{ name, result: 'failed', found: declared.message }];
   return [{ name, result: 'ok', found: [...declared.entityTypes.keys()].join(', ') }, declared.entityTypes];
 }
@@ -131,7 +140,7 @@ interface CheckedPeer {
 function checkPeers(settings: Settings): Promise<readonly CheckedPeer[]> {
   const caller = {
     region: settings.region,
-    secrets: { regions: sharedSecrets(settings, settings.system), processes: [] },
+    secrets: { regions: sharedSecrets(settings, settings.deployment), processes: [] },
     fingerprints: keyFingerprints(settings),
     certificates: settings.certificates,
   };
@@ -164,7 +173,7 @@ function checkClocks(samples: ReadonlyMap<string, ClockSample>): readonly CheckR
   );
 }
 
-/** The report for people. */
+/** The report as text. */
 export function formatResults(results: readonly CheckResult[]): string {
   const width = Math.max(...results.map(({ name }) => name.length));
   const lines = results.map(({ name, result, found, remedy }) => {

@@ -49,7 +49,7 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
         void this.repeat(`peer ${region} ${address}`, this.peerCheck(region, address));
   }
 
-  /** Does not wait for a check in progress: a peer that is cut off would delay the stop. */
+  /** Does not wait for a check in progress: a partitioned peer would delay the stop. */
   onModuleDestroy(): void {
     this.stopped.abort();
   }
@@ -88,7 +88,7 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
   }
 
   /**
-   * The status already shows a region that is silent. A refusal counts when it occurs twice in a row: processes behind one address
+   * The status already shows a region that is silent. A rejection counts when it occurs twice in a row: processes behind one address
    * differ for a moment while they restart or read new keys.
    */
   private peerCheck(region: string, address: string): Check {

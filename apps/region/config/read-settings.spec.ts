@@ -165,7 +165,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
       [{ endpoints: '{}' }, /is the file for the commands of an operator/],
       [{ http: 'hush: hush' }, /file\.yaml: is not valid YAML or JSON in line 5$/],
     ] as [Record<string, string | undefined>, RegExp][])(
-      'are refused in its notation: %j',
+      'are rejected in its notation: %j',
       async (changes, message) => {
         await expect(read(changes)).rejects.toThrow(message);
       },
@@ -197,7 +197,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     expect((await readSettings(valid)).kafkaSecurity.size).toBe(0);
   });
 
-  it('read the certificate of the region, and reject one that other processes would refuse', async () => {
+  it('read the certificate of the region, and fail for one that other processes would reject', async () => {
     const [authority, other] = await Promise.all([
       CertificateAuthority.create(),
       CertificateAuthority.create(),
@@ -261,9 +261,9 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     ['ATOLL_SHARDS', 'many', /ATOLL_SHARDS: must be a whole number/],
     ['ATOLL_MUTATION_RETENTION_HOURS', '1', /ATOLL_MUTATION_RETENTION_HOURS: .* from 24 to/],
     ['ATOLL_KAFKA_DRIVER', 'librdkafka', /ATOLL_KAFKA_DRIVER: /],
-    ['ATOLL_STRONG_MEMBERS', 'us=boss', /ATOLL_STRONG_MEMBERS: us /],
-    ['ATOLL_STRONG_MEMBERS', 'us=replica;mars=replica', /ATOLL_STRONG_MEMBERS names mars, which/],
-    ['ATOLL_STRONG_MEMBERS', 'us=witness', /ATOLL_STRONG_MEMBERS has no region that can lead a shard/],
+    ['ATOLL_VOTERS', 'us=boss', /ATOLL_VOTERS: us /],
+    ['ATOLL_VOTERS', 'us=replica;mars=replica', /ATOLL_VOTERS names mars, which/],
+    ['ATOLL_VOTERS', 'us=witness', /ATOLL_VOTERS has no region that can lead a shard/],
     ['ATOLL_PREFERRED_LEADER', 'mars', /ATOLL_PREFERRED_LEADER names mars, which/],
     [
       'ATOLL_TOKENS',
@@ -373,7 +373,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
   });
 });
 
-it('refuses a history that is not longer than the retention of mutation ids', async () => {
+it('rejects a history that is not longer than the retention of mutation ids', async () => {
   const note = entity({ fields: { count: counter() }, historyDays: 7 });
   const { entityTypes } = defineAtoll({ entities: { note } });
   const configWith = async (hours: number) =>

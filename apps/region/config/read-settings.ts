@@ -176,19 +176,19 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
     );
   else if (!publicKeys.get(region)?.some((key) => isKeyPair(signingKey, key)))
     found.push(
-      `ATOLL_SIGNING_KEY does not belong to a key of ${region} in ATOLL_PUBLIC_KEYS: other regions would refuse all events; print its public key with openssl pkey -pubout`,
+      `ATOLL_SIGNING_KEY does not belong to a key of ${region} in ATOLL_PUBLIC_KEYS: other regions would reject all events; print its public key with openssl pkey -pubout`,
     );
-  const unknownMembers = [...(settings.strongMembers?.keys() ?? [])].filter((name) => !kafka.has(name));
-  if (unknownMembers.length > 0)
-    found.push(`ATOLL_STRONG_MEMBERS names ${unknownMembers.join(', ')}, which ATOLL_KAFKA does not`);
+  const unknownVoters = [...(settings.voters?.keys() ?? [])].filter((name) => !kafka.has(name));
+  if (unknownVoters.length > 0)
+    found.push(`ATOLL_VOTERS names ${unknownVoters.join(', ')}, which ATOLL_KAFKA does not`);
   const { preferredLeader } = settings;
-  if (preferredLeader !== undefined && settings.strongMembers?.get(preferredLeader) === 'witness')
-    found.push(`ATOLL_PREFERRED_LEADER is ${preferredLeader}, which is a witness in ATOLL_STRONG_MEMBERS`);
+  if (preferredLeader !== undefined && settings.voters?.get(preferredLeader) === 'witness')
+    found.push(`ATOLL_PREFERRED_LEADER is ${preferredLeader}, which is a witness in ATOLL_VOTERS`);
   if (preferredLeader !== undefined && !kafka.has(preferredLeader))
     found.push(`ATOLL_PREFERRED_LEADER names ${preferredLeader}, which ATOLL_KAFKA does not`);
-  if (settings.strongMembers && ![...settings.strongMembers.values()].includes('replica'))
+  if (settings.voters && ![...settings.voters.values()].includes('replica'))
     found.push(
-      `ATOLL_STRONG_MEMBERS has no region that can lead a shard; for example ${exampleOf(settingDefinitions.strongMembers)}`,
+      `ATOLL_VOTERS has no region that can lead a shard; for example ${exampleOf(settingDefinitions.voters)}`,
     );
   for (const [env, endpoint] of [
     ['ATOLL_HTTP', http],

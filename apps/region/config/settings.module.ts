@@ -3,7 +3,7 @@ import { Global, Module, type DynamicModule } from '@nestjs/common';
 import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import type { Log } from '@atoll/adapters/metrics/json-log.js';
 import { CERTIFICATES, DECLARED_TYPES, HOST, PROCESS_ID, SETTINGS } from '../injection-tokens.js';
-import { loadDeclaration } from './load-declaration.js';
+import { loadSchema } from './load-schema.js';
 import type { Settings } from './settings.js';
 
 /** What the program that runs the application gives to it. */
@@ -15,14 +15,14 @@ export interface ProcessHost {
   readonly restart: (reason?: string) => void;
 }
 
-/** The settings, and what they name: the declaration of the entity types, and the certificates. */
+/** The settings, and what they name: the schema of the entity types, and the certificates. */
 @Global()
 @Module({
   providers: [
     {
       provide: DECLARED_TYPES,
       inject: [SETTINGS],
-      useFactory: async ({ config }: Settings) => (await loadDeclaration(config)).entityTypes,
+      useFactory: async ({ config }: Settings) => (await loadSchema(config)).entityTypes,
     },
     {
       provide: CERTIFICATES,

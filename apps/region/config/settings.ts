@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { callerLengthMax } from '@atoll/core/events/event.js';
 import { shardsDefault, shardsMax } from '@atoll/core/events/sharding.js';
-import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
+import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import { heapBytesMin } from '@atoll/engine/ports/limits.js';
 import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js';
 import { readPublicKey, readSigningKey } from '@atoll/adapters/system/record-auth.js';
@@ -51,11 +51,11 @@ const regionName = z
   .string()
   .regex(/^[a-z0-9][a-z0-9-]{0,31}$/, 'must be 1 to 32 of a-z, 0-9 and -, starting with a letter or digit');
 
-/** `us`, or `production/us` for a region of another system. */
-const copiedRegion = z.string().refine((text) => {
+/** `us`, or `production/us` for a region of another deployment. */
+const clonedRegion = z.string().refine((text) => {
   const names = text.split('/');
   return names.length <= 2 && names.every((name) => regionName.safeParse(name).success);
-}, 'must be REGION or SYSTEM/REGION');
+}, 'must be REGION or DEPLOYMENT/REGION');
 
 const hostPort = /^(\[[0-9a-fA-F:.]+\]|[^\s:/[\]]+):(\d{1,5})$/;
 
@@ -197,14 +197,14 @@ const postgresUrl = z
   .refine((text) => {
     const mode = URL.canParse(text) ? new URL(text).searchParams.get('sslmode') : null;
     return mode === null || sslModes.includes(mode);
-  }, 'takes sslmode=verify-full (with sslrootcert=FILE where the system does not know the CA) or disable');
+  }, 'takes sslmode=verify-full (with sslrootcert=FILE where the operating system does not know the CA) or disable');
 
 interface SettingDefinition {
   readonly env: string;
-  /** Shown in error messages and in the reference page. */
+  /** Shown in error messages and in the reference. */
   readonly example: string;
   readonly schema: z.ZodType;
-  /** Text of the reference page. */
+  /** Text of the reference. */
   readonly description: string;
   /** What the error message adds if a required setting is missing. */
   readonly ifMissing?: string;
@@ -226,12 +226,12 @@ export function exampleOf({ env, example }: SettingDefinition): string {
  * involve several settings are in read-settings.ts.
  */
 export const settingDefinitions = {
-  system: {
-    env: 'ATOLL_SYSTEM',
+  deployment: {
+    env: 'ATOLL_DEPLOYMENT',
     example: 'production',
-    schema: regionName.default(defaultSystem),
+    schema: regionName.default(defaultDeployment),
     description:
-      'Name of the system: the same in all of its regions, and another one in each further system, such as staging. It is part of the topics, the signatures and the databases, so [systems stay apart](../operating/deployment.md#several-systems) even if they share servers and keys. It cannot change',
+      'Name of the deployment: the same in all of its regions, and another one in each further deployment, such as staging. It is part of the topics, the signatures and the databases, so [deployments stay apart](../operating/deployment.md#several-deployments) even if they share servers and keys. It cannot change',
   },
   region: {
     env: 'ATOLL_REGION',
@@ -254,12 +254,12 @@ export const settingDefinitions = {
     description:
       '`synchronous`: a standby of Postgres that was promoted has every event, so the region continues in it. True only if Postgres confirms each commit after the standby has it (`synchronous_standby_names`, with `synchronous_commit` at its default `on`). With `none`, the region stops on a promoted standby until `atoll region join`',
   },
-  copyOf: {
-    env: 'ATOLL_COPY_OF',
+  cloneOf: {
+    env: 'ATOLL_CLONE_OF',
     example: 'us',
-    schema: copiedRegion.optional(),
+    schema: clonedRegion.optional(),
     description:
-      'The database is a copy of that of this region, for example by `pg_basebackup` or `pg_dump`. Write `production/us` for a region of another system. At the first start it becomes the database of `ATOLL_REGION` in `ATOLL_SYSTEM`, which then fetches only what it lacks. Later it has no effect',
+      'The database is a clone of the database of this region, made for example by `pg_basebackup` or `pg_dump`. Write `production/us` for a region of another deployment. At the first start it becomes the database of `ATOLL_REGION` in `ATOLL_DEPLOYMENT`, which then fetches only the missing events. Later it has no effect',
   },
   kafka: {
     env: 'ATOLL_KAFKA',
@@ -274,7 +274,7 @@ export const settingDefinitions = {
     schema: perCluster(tlsFiles).default(new Map()),
     yaml: true,
     description:
-      'TLS per Kafka cluster; `*` stands for all regions that are not named. PEM files: `ca` (default: the CAs of the system), `cert` and `key` for a client certificate. Host names are always verified',
+      'TLS per Kafka cluster; `*` stands for all regions that are not named. PEM files: `ca` (default: the CAs of the operating system), `cert` and `key` for a client certificate. Host names are always verified',
   },
   kafkaSasl: {
     env: 'ATOLL_KAFKA_SASL',
@@ -297,14 +297,14 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(addresses).default(new Map()),
     description:
-      'gRPC addresses of every other region, as reachable from here: its [admin address](../operating/balancers.md), or those of its processes',
+      'gRPC addresses of every other region, as reachable from here: its [admin address](../operating/load-balancers.md), or those of its processes',
   },
   http: {
     env: 'ATOLL_HTTP',
     example: '127.0.0.1:7410',
     schema: listening(0),
     description:
-      'Address for HTTP. With port 0 the system chooses a port. An address other than loopback requires tokens',
+      'Address for HTTP. With port 0 the operating system chooses a port. An address other than loopback requires tokens',
   },
   grpc: {
     env: 'ATOLL_GRPC',
@@ -317,21 +317,21 @@ export const settingDefinitions = {
     example: '127.0.0.1:7420',
     schema: address.optional(),
     description:
-      'gRPC address of this process for the other processes of its region, never that of a balancer. Default: `ATOLL_GRPC`',
+      'gRPC address of this process for the other processes of its region, never that of a load balancer. Default: `ATOLL_GRPC`',
   },
   advertiseHttp: {
     env: 'ATOLL_ADVERTISE_HTTP',
     example: '127.0.0.1:7410',
     schema: z.union([address, z.literal('none')]).optional(),
     description:
-      'HTTP address of this process for [clients that call the owner of a shard](../operating/balancers.md#the-client-library-calls-the-owner), never that of a balancer. With `none`, all requests pass the balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
+      'HTTP address of this process for [clients that call the owner of a shard](../operating/load-balancers.md#the-client-library-calls-the-owner), never that of a load balancer. With `none`, all requests pass the load balancer. Default: `ATOLL_HTTP`, and if that listens on all addresses, its port at the host of `ATOLL_ADVERTISE`',
   },
   stopDelaySeconds: {
     env: 'ATOLL_STOP_DELAY_SECONDS',
     example: '5',
     schema: wholeNumber(0, 300).default(5),
     description:
-      'After SIGTERM the process is not ready, and still serves for this time. It must be longer than [a balancer](../operating/balancers.md) needs to notice that. The stop then takes up to 5 s more',
+      'After SIGTERM the process is not ready, and still serves for this time. It must be longer than [a load balancer](../operating/load-balancers.md) needs to notice that. The stop then takes up to 5 s more',
   },
   tls: {
     env: 'ATOLL_TLS',
@@ -353,7 +353,7 @@ export const settingDefinitions = {
     example: '/etc/atoll/atoll.config.js',
     schema: z.string().min(1),
     description: 'Path of the TypeScript or JavaScript module whose default export is `defineAtoll(…)`',
-    ifMissing: 'a region needs the declaration of your entity types, and `atoll build` makes that file',
+    ifMissing: 'a region needs the schema of your entity types, and `atoll build` makes that file',
   },
   tokens: {
     env: 'ATOLL_TOKENS',
@@ -362,7 +362,7 @@ export const settingDefinitions = {
     secret: true,
     yaml: true,
     description:
-      'Bearer tokens of clients with their roles (`metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe` is `read` and the state of the regions, for people on call). In place of a token, `sha256:` and its hash in hexadecimal keep it off the machine. A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
+      'Bearer tokens of clients with their roles (`metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe` is `read` and the state of the regions, for operators on call). In place of a token, `sha256:` and its hash in hexadecimal keep it off the machine. A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
   },
   peerKeys: {
     env: 'ATOLL_PEER_KEYS',
@@ -423,13 +423,13 @@ export const settingDefinitions = {
     description:
       'Memory of this process, in MiB. The limits of all caches, queues and buffers [follow from it](#memory). Default: the limit of its container, or else 2048',
   },
-  strongMembers: {
-    env: 'ATOLL_STRONG_MEMBERS',
+  voters: {
+    env: 'ATOLL_VOTERS',
     example: '{ us: replica, eu: replica, ap: witness }',
     yaml: true,
     schema: perRegion(z.enum(['replica', 'witness'])).optional(),
     description:
-      'First members of strong shards: a `replica` can lead a shard, a `witness` only votes. `atoll region` changes them later. Default: all regions as replicas',
+      'First voters of strong shards: a `replica` can lead a shard, a `witness` only votes. `atoll region` changes them later. Default: all regions as replicas',
   },
   preferredLeader: {
     env: 'ATOLL_PREFERRED_LEADER',

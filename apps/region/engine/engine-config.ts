@@ -7,7 +7,7 @@ import { SettingsError, type Settings } from '../config/settings.js';
 
 const hourMillis = 3_600_000;
 
-/** The declarations of the tests of retention set it. It is no setting: with shorter days, no backup could catch up. */
+/** The schemas of the tests of retention set it. It is no setting: with shorter days, no backup could catch up. */
 const timingOfTests = Symbol.for('atoll.timing-of-tests');
 
 /** The settings in the form that the engine takes. @throws SettingsError */
@@ -25,7 +25,7 @@ export function engineConfigOf(
     types,
     allRegions,
     closedRegions: [...settings.publicKeys.keys()].filter((region) => !allRegions.includes(region)),
-    strongMembers: strongMembersOf(settings, allRegions),
+    voters: votersOf(settings, allRegions),
     preferredLeader: settings.preferredLeader,
     limits: limitsOf(settings),
     timing: {
@@ -47,12 +47,12 @@ function checkHistories({ mutationRetentionHours }: Settings, types: EntityTypes
   }
 }
 
-/** The first members of strong shards. All regions need the same setting. */
-function strongMembersOf({ strongMembers }: Settings, allRegions: readonly string[]): Memberships {
-  if (!strongMembers) return firstMembership(allRegions);
-  const regions = [...strongMembers.keys()];
+/** The first voters of strong shards. All regions need the same setting. */
+function votersOf({ voters }: Settings, allRegions: readonly string[]): Memberships {
+  if (!voters) return firstMembership(allRegions);
+  const regions = [...voters.keys()];
   return firstMembership(
     regions,
-    regions.filter((region) => strongMembers.get(region) === 'witness'),
+    regions.filter((region) => voters.get(region) === 'witness'),
   );
 }

@@ -53,7 +53,7 @@ export interface ClientRulesOptions extends Addressee {
 
 /** Rules of `atoll.v1.Atoll`: a token with the role of the method, and the same limits as for HTTP. */
 export function clientRules({
-  system,
+  deployment,
   region,
   tokens,
   failures,
@@ -71,7 +71,7 @@ export function clientRules({
   return {
     accept: (headers) => {
       const { path, metadata } = headers;
-      checkAddressee({ system, region }, (name) => textOf(metadata, name));
+      checkAddressee({ deployment, region }, (name) => textOf(metadata, name));
       const caller = identify(headers);
       const role = methodRoles.get(path.slice(path.lastIndexOf('/') + 1));
       if (role === undefined) throw new OperatingError('permission_denied', `No role may call ${path}.`);

@@ -26,7 +26,7 @@ import {
   conflictMessage,
   entityMessage,
   historyMessage,
-  noticeMessage,
+  changeNotificationMessage,
   readJsonField,
   readOperations,
   type OperationMessage,
@@ -176,10 +176,10 @@ export class AtollGrpcController {
   }
 
   @GrpcMethod('Atoll')
-  getPastEntity({ type, id, ...moment }: EntityRequest, metadata: Metadata, call: GrpcCall) {
+  getEntityAt({ type, id, ...moment }: EntityRequest, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
-      const query = validate(requests.pastQuery, moment, '/query');
-      const { body, ...rest } = await this.api.getPast(context, entityOf({ type, id }), query);
+      const query = validate(requests.pointInTimeQuery, moment, '/query');
+      const { body, ...rest } = await this.api.getAt(context, entityOf({ type, id }), query);
       return { ...rest, body: entityMessage(body) };
     });
   }
@@ -298,7 +298,7 @@ export class AtollGrpcController {
     );
   }
 
-  /** Reads the next notice only when the client has received enough of the earlier ones. */
+  /** Reads the next notification only when the client has received enough of the earlier ones. */
   @GrpcMethod('Atoll')
   followChanges(
     request: object,
@@ -312,8 +312,8 @@ export class AtollGrpcController {
       try {
         const context = this.calls.readContext(metadata, call, requestId);
         const writer = new FeedWriter(call, feedStallMillisMax);
-        feed = this.api.follow(context, validate(requests.changesQuery, request, '/query'), (notice) =>
-          writer.write(noticeMessage(notice)),
+        feed = this.api.follow(context, validate(requests.changesQuery, request, '/query'), (notification) =>
+          writer.write(changeNotificationMessage(notification)),
         );
         feed.started.then(
           () => call.sendMetadata(this.calls.initialMetadata(requestId)),
@@ -355,14 +355,14 @@ export class AtollGrpcController {
   }
 
   @GrpcMethod('Atoll')
-  getMembers(_request: object, metadata: Metadata, call: GrpcCall) {
-    return this.report(metadata, call, () => this.api.members());
+  getVoters(_request: object, metadata: Metadata, call: GrpcCall) {
+    return this.report(metadata, call, () => this.api.voters());
   }
 
   @GrpcMethod('Atoll')
-  changeMembers(request: object, metadata: Metadata, call: GrpcCall) {
+  changeVoters(request: object, metadata: Metadata, call: GrpcCall) {
     return this.report(metadata, call, async (context) =>
-      this.api.changeMembers(context, validate(requests.membersRequest, request, '')),
+      this.api.changeVoters(context, validate(requests.votersRequest, request, '')),
     );
   }
 

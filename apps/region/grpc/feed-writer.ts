@@ -1,8 +1,8 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { feedBufferBytesMax } from '@atoll/api/limits.js';
 
-/** Approximate size of a notice without its value. */
-const noticeBytes = 1024;
+/** Approximate size of a notification without its value. */
+const notificationBytes = 1024;
 
 /**
  * Writes a change feed to one gRPC client. It limits the unsent bytes, because grpc-js buffers sixteen messages of any size. The
@@ -21,7 +21,7 @@ export class FeedWriter {
   write(message: { readonly valueJson: string }): Promise<void> {
     const { call } = this;
     if (call.cancelled || call.destroyed) return Promise.resolve();
-    const bytes = noticeBytes + message.valueJson.length;
+    const bytes = notificationBytes + message.valueJson.length;
     this.pendingBytes += bytes;
     call.write(message, () => {
       this.pendingBytes -= bytes;

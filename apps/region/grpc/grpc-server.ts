@@ -75,14 +75,14 @@ export class GrpcServer implements OnModuleDestroy {
   /** The argument of `app.connectMicroservice`. @param address `host:port` */
   options(address: string): GrpcOptions {
     const { api, tokens, failures } = this;
-    const { system, region } = this.settings;
+    const { deployment, region } = this.settings;
     const { admission } = this.engine.process;
     const peers = this.peerOptions();
     const withoutToken = publicRules();
     const rules = new Map<string, ServiceRules>([
       [
         clientService,
-        clientRules({ system, region, tokens, failures, admission, inProgress: this.clientCalls }),
+        clientRules({ deployment, region, tokens, failures, admission, inProgress: this.clientCalls }),
       ],
       [peerServiceName, peerRules(peers)],
       ...[healthServiceName, ...reflectionServices].map((service) => [service, withoutToken] as const),
@@ -122,7 +122,7 @@ export class GrpcServer implements OnModuleDestroy {
   }
 
   /**
-   * Closes the port, and sends GOAWAY: clients make their next calls over a new connection, which a balancer brings to another
+   * Closes the port, and sends GOAWAY: clients make their next calls over a new connection, which a load balancer brings to another
    * process. Their calls in progress may finish. Nest ends all others, because streams of peers and health checks have no end.
    */
   async onModuleDestroy(): Promise<void> {

@@ -5,7 +5,7 @@ import type {
   EntityResponse,
   HistoryResponse,
   ListedEntity,
-  NoticeResponse,
+  ChangeNotificationResponse,
 } from '@atoll/api/responses.js';
 import { parseJsonBody, type ValueBudget } from '../operations/parse-json-body.js';
 import {
@@ -69,7 +69,7 @@ export function readOperations(
   });
 }
 
-/** Refuses a list that is too long before its items are read. @throws OperatingError too_large */
+/** Rejects a list that is too long before its items are read. @throws OperatingError too_large */
 export function checkCount(items: readonly unknown[], max: number, path: string): void {
   if (items.length > max) throw invalid(path, `The list may have ${max} items.`, 'too_large');
 }
@@ -103,8 +103,8 @@ export function conflictMessage({ low, high, removed, ...rest }: ConflictRespons
   return { ...rest, low: side(low), high: side(high), ...removedJson };
 }
 
-/** Leaves out a value that clients with default limits cannot receive. They would fail at the same notice for ever. */
-export function noticeMessage({ value, ...rest }: NoticeResponse): {
+/** Leaves out a value that clients with default limits cannot receive. They would fail at the same notification for ever. */
+export function changeNotificationMessage({ value, ...rest }: ChangeNotificationResponse): {
   readonly valueJson: string;
   readonly valueOmitted: boolean;
 } {

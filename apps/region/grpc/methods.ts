@@ -4,7 +4,7 @@ import type { Role } from '../config/settings.js';
 export const levelMethods: ReadonlySet<string> = new Set([
   'GetEntity',
   'GetEntities',
-  'GetPastEntity',
+  'GetEntityAt',
   'ListChangedEntities',
   'QueryEntities',
 ]);
@@ -21,14 +21,14 @@ export const writeMethods: ReadonlySet<string> = new Set([
 /** Roles that methods of the client API can need. */
 export type ClientRole = Exclude<Role, 'metrics'>;
 
-/** The role that each method of `atoll.v1.Atoll` needs. A method that is missing here refuses all callers. */
+/** The role that each method of `atoll.v1.Atoll` needs. A method that is missing here rejects all callers. */
 export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, ClientRole>([
   ['GetCaller', 'read'],
   ['DescribeTypes', 'read'],
   ['GetEntity', 'read'],
   ['ListEntities', 'read'],
   ['GetEntities', 'read'],
-  ['GetPastEntity', 'read'],
+  ['GetEntityAt', 'read'],
   ['ListChangedEntities', 'read'],
   ['QueryEntities', 'read'],
   ['GetHistory', 'read'],
@@ -45,8 +45,8 @@ export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, Clie
   ['GetShards', 'observe'],
   ['GetQuarantine', 'observe'],
   ['GetSlo', 'observe'],
-  ['GetMembers', 'observe'],
-  ['ChangeMembers', 'admin'],
+  ['GetVoters', 'observe'],
+  ['ChangeVoters', 'admin'],
   ['GetDiscarded', 'observe'],
   ['HandOver', 'admin'],
   ['JoinRegion', 'admin'],

@@ -43,7 +43,7 @@ it("serves peers on the gRPC server that Nest makes for the region's own service
     handlers: {
       fetch: () => Promise.resolve({ events: [Uint8Array.of(7)], proof: Uint8Array.of(8) }),
       cursors: () => Promise.reject(new Error('unexpected request')),
-      grantEscrow: () => Promise.resolve({ kind: 'refused', reason: 'insufficient_rights' }),
+      grantEscrow: () => Promise.resolve({ kind: 'rejected', reason: 'insufficient_escrow' }),
       forward: (payload) => Promise.resolve(payload),
       request: (_region, payload) => Promise.resolve(payload),
       relayHeartbeat: () => undefined,

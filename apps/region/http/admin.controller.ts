@@ -9,7 +9,7 @@ import {
   handoverRequest,
   joinRegionRequest,
   removeRegionRequest,
-  membersRequest,
+  votersRequest,
   moveTypeRequest,
   quarantineQuery,
   repairRequest,
@@ -85,31 +85,31 @@ export class AdminController {
     return this.api.discarded(limit);
   }
 
-  @Get('members')
+  @Get('voters')
   @Operation({
-    name: 'GetMembers',
-    summary: 'Members of strong shards, and the leader of each shard',
+    name: 'GetVoters',
+    summary: 'Voters of strong shards, and the leader of each shard',
     role: 'observe',
-    response: responses.members,
+    response: responses.voters,
   })
-  members() {
-    return this.api.members();
+  voters() {
+    return this.api.voters();
   }
 
-  @Post('members')
+  @Post('voters')
   @Operation({
-    name: 'ChangeMembers',
-    summary: 'Add or remove a member of strong shards; a dry run unless `dryRun` is false',
+    name: 'ChangeVoters',
+    summary: 'Add or remove a voter in strong shards; a dry run unless `dryRun` is false',
     role: 'admin',
-    response: responses.membersChange,
+    response: responses.votersChange,
     headers: ['Atoll-Max-Wait'],
     errors: ['precondition_failed', 'not_leader', 'no_majority', 'owner_moved', 'clock_out_of_bounds'],
   })
-  changeMembers(
+  changeVoters(
     @ValidHeaders() request: RequestContext,
-    @ValidBody(membersRequest) body: z.output<typeof membersRequest>,
+    @ValidBody(votersRequest) body: z.output<typeof votersRequest>,
   ) {
-    return this.api.changeMembers(request, body);
+    return this.api.changeVoters(request, body);
   }
 
   @Post('shards/:shard/handover')
@@ -132,7 +132,7 @@ export class AdminController {
   @Operation({
     name: 'JoinRegion',
     summary:
-      'Let this region continue with a database that lacks commits, or is new; a dry run unless `dryRun` is false',
+      'Let this region continue with a database that is missing commits, or is new; a dry run unless `dryRun` is false',
     role: 'admin',
     response: responses.regionJoin,
     headers: ['Atoll-Max-Wait'],

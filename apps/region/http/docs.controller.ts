@@ -6,7 +6,7 @@ import type { OpenApiDocument } from './openapi/document.js';
 import { HasRules } from './pipeline/route-rules.js';
 import type { ApiReply } from './pipeline/request.js';
 
-const page = `<!doctype html>
+const html = `<!doctype html>
 <html lang="en">
   <head>
     <meta charset="utf-8">
@@ -30,7 +30,7 @@ const page = `<!doctype html>
 const contentSecurityPolicy =
   "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'unsafe-inline'; img-src data:; font-src data:";
 
-/** The OpenAPI description, and a page that shows it. */
+/** The OpenAPI description, and a web page that shows it. */
 @Controller()
 export class DocsController {
   constructor(@Inject(OPENAPI) private readonly openapi: () => OpenApiDocument) {}
@@ -47,7 +47,7 @@ export class DocsController {
     void reply
       .type('text/html; charset=utf-8')
       .header('content-security-policy', contentSecurityPolicy)
-      .send(page);
+      .send(html);
   }
 
   /** One file without dependencies, from the installed package. */

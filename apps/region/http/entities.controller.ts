@@ -9,7 +9,7 @@ import {
   getManyRequest,
   historyQuery,
   listQuery,
-  pastQuery,
+  pointInTimeQuery,
   patchRequest,
   queryRequest,
   typeName,
@@ -31,7 +31,7 @@ export class TypesController {
   @Get()
   @Operation({
     name: 'DescribeTypes',
-    summary: 'The declared entity types, with the merge policy and the schema of each field',
+    summary: 'The declared entity types, with the merge policy and the value schema of each field',
     role: 'read',
     response: responses.entityTypes,
   })
@@ -221,24 +221,24 @@ export class EntitiesController {
     return this.api.remove(request, { type, id });
   }
 
-  @Get(':id/past')
+  @Get(':id/point-in-time')
   @Operation({
-    name: 'GetPastEntity',
+    name: 'GetEntityAt',
     summary:
       'Read an entity as it was at a time, or before an event; fails with `not_found` if it did not exist then',
     role: 'read',
     response: responses.entity,
     headers: readHeaders,
     acceptsQuery: true,
-    errors: ['not_found', 'event_not_found', 'history_deleted', 'too_large', ...readErrors],
+    errors: ['not_found', 'event_not_found', 'history_compacted', 'too_large', ...readErrors],
   })
-  getPast(
+  getAt(
     @ValidHeaders() request: RequestContext,
     @PathType() type: string,
     @PathId() id: string,
-    @ValidQuery(pastQuery) query: z.output<typeof pastQuery>,
+    @ValidQuery(pointInTimeQuery) query: z.output<typeof pointInTimeQuery>,
   ) {
-    return this.api.getPast(request, { type, id }, query);
+    return this.api.getAt(request, { type, id }, query);
   }
 
   @Get(':id/history')

@@ -1,6 +1,6 @@
 import { Controller, Get, Inject, Req, Res } from '@nestjs/common';
 import type { z } from 'zod';
-import { notice as noticeSchema } from '@atoll/api/responses.js';
+import { changeNotification } from '@atoll/api/responses.js';
 import { checkSupported } from '../operations/request-context.js';
 import { changesQuery } from '@atoll/api/requests.js';
 import { feedHeartbeatMillis, feedStallMillisMax } from '@atoll/api/limits.js';
@@ -32,7 +32,7 @@ export class FeedController {
     summary: 'Follow changes as server-sent events; any region can resume the feed',
     role: 'read',
     mediaType: 'text/event-stream',
-    response: noticeSchema,
+    response: changeNotification,
     headers: ['Last-Event-ID'],
     errors: ['unknown_type', 'position_expired'],
   })
@@ -46,8 +46,10 @@ export class FeedController {
     // A browser reconnects with its first URL and a newer Last-Event-ID.
     const after = (headerOf(request, 'last-event-id') || undefined) ?? query.after;
     const writer = new EventStreamWriter(reply.raw, feedStallMillisMax);
-    const feed = this.api.follow(context, { ...query, after }, (notice) =>
-      writer.write(formatEvent({ id: notice.position, event: 'change', data: JSON.stringify(notice) })),
+    const feed = this.api.follow(context, { ...query, after }, (notification) =>
+      writer.write(
+        formatEvent({ id: notification.position, event: 'change', data: JSON.stringify(notification) }),
+      ),
     );
     reply.raw.once('close', () => feed.stop());
     const start = await feed.started;
@@ -55,7 +57,7 @@ export class FeedController {
     writer.open({
       'content-type': 'text/event-stream; charset=utf-8',
       'cache-control': 'no-store',
-      'atoll-system': String(reply.getHeader('atoll-system')),
+      'atoll-deployment': String(reply.getHeader('atoll-deployment')),
       'atoll-region': this.api.region,
       'atoll-request-id': request.id,
       'x-accel-buffering': 'no',

@@ -95,7 +95,7 @@ export class HttpModule implements OnModuleInit, BeforeApplicationShutdown, OnAp
   onModuleInit(): void {
     if (this.certificates !== undefined) useCertificates(this.fastify, this.certificates);
     installRequestPipeline(this.fastify, {
-      system: this.settings.system,
+      deployment: this.settings.deployment,
       region: this.settings.region,
       tokens: this.tokens,
       failures: this.failures,

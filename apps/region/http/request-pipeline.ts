@@ -28,7 +28,7 @@ export interface PipelineOptions extends Addressee {
 /** Installs every step that an HTTP request passes, in order. */
 export function installRequestPipeline(
   fastify: FastifyInstance,
-  { system, region, tokens, failures, admission, isStopping, routesVersion, problems }: PipelineOptions,
+  { deployment, region, tokens, failures, admission, isStopping, routesVersion, problems }: PipelineOptions,
 ): void {
   const delay = new QueueingDelay();
   fastify.server.on('connection', (socket) => delay.connectionAccepted(socket));
@@ -38,17 +38,17 @@ export function installRequestPipeline(
       // 1. Measure the time in the queue. Set the headers that every response has.
       request.queuedMillis = delay.measureMillis(request.raw.socket);
       reply.headers({
-        'atoll-system': system,
+        'atoll-deployment': deployment,
         'atoll-region': region,
         'atoll-request-id': request.id,
         'cache-control': 'no-store',
       });
       const routes = routesVersion();
       if (routes !== undefined) reply.header('atoll-routes', routes);
-      // A balancer of connections moves a client to another process only with its next connection.
+      // A load balancer of connections moves a client to another process only with its next connection.
       if (isStopping()) reply.header('connection', 'close');
       // 2. Check that the request is for this region. Identify the caller, and check its role. Nothing of the body is read yet.
-      checkAddressee({ system, region }, (name) => headerOf(request, name));
+      checkAddressee({ deployment, region }, (name) => headerOf(request, name));
       authorize(request, tokens, failures);
       // 3. Reject encodings that are not supported.
       checkEncodings(request);
@@ -93,7 +93,7 @@ function attempt(done: HookHandlerDoneFunction, step: () => void): void {
 }
 
 /**
- * Refuses a request that no handler would execute, before its body is read.
+ * Rejects a request that no handler would execute, before its body is read.
  *
  * @throws OperatingError unauthenticated, permission_denied, route_not_found
  */

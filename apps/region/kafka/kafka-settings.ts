@@ -3,10 +3,10 @@ import type { Settings } from '../config/settings.js';
 
 /** @param clientId the name of this process in the logs of the brokers */
 export function kafkaSettingsOf(settings: Settings, clientId: string): KafkaSettings {
-  const { system, region, shards, kafka, kafkaDriver, kafkaSecurity, kafkaReplicationFactor } = settings;
+  const { deployment, region, shards, kafka, kafkaDriver, kafkaSecurity, kafkaReplicationFactor } = settings;
   return {
     driver: kafkaDriver,
-    system,
+    deployment,
     region,
     brokers: Object.fromEntries(kafka),
     security: Object.fromEntries(kafkaSecurity),

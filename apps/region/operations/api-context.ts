@@ -10,7 +10,7 @@ import type { ReportError } from './to-atoll-error.js';
 /** Dependencies of the operations. */
 export interface ApiContext {
   readonly service: RegionService;
-  /** Lets the region continue with a database that lacks commits, see `JoinCommand`. Absent: its database is never replaced. */
+  /** Lets the region continue with a database that is missing commits, see `JoinCommand`. Absent: its database is never replaced. */
   readonly join?: (apply: boolean, statement: JoinStatement) => Promise<JoinReport>;
   readonly types: EntityTypes;
   readonly region: string;

@@ -1,14 +1,14 @@
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 
-/** The interface that refused a caller: label of the metric `authentication_failures_total`. */
+/** The interface that rejected a caller: label of the metric `authentication_failures_total`. */
 export type AuthenticatedInterface = 'http' | 'grpc' | 'peer';
 
 /** Pause between two log lines about one address. A client with an old token fails many times per second. */
 const logIntervalMillis = 60_000;
-/** Addresses in memory, and therefore log lines per interval. Refusals of further addresses are only counted. */
+/** Addresses in memory, and therefore log lines per interval. Rejections of further addresses are only counted. */
 const addressesMax = 1_000;
 
-/** Counts refused and missing tokens of all interfaces, and logs them at most once a minute per address. */
+/** Counts rejected and missing tokens of all interfaces, and logs them at most once a minute per address. */
 export class AuthenticationFailures {
   /** When each address was last logged, oldest first. */
   private readonly loggedMillis = new Map<string, number>();
@@ -28,7 +28,7 @@ export class AuthenticationFailures {
     }
     if (this.loggedMillis.has(address) || this.loggedMillis.size >= addressesMax) return;
     this.loggedMillis.set(address, nowMillis);
-    this.telemetry.log('warn', 'refused a caller without a valid token', { api, address, reason });
+    this.telemetry.log('warn', 'rejected a caller without a valid token', { api, address, reason });
   }
 }
 

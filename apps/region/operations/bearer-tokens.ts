@@ -48,7 +48,7 @@ export class BearerTokens {
     );
   }
 
-  /** @throws OperatingError permission_denied if the caller lacks the role */
+  /** @throws OperatingError permission_denied if the caller does not have the role */
   authorize(caller: Caller, needed: Role): void {
     if (includes[caller.role].includes(needed)) return;
     throw new OperatingError(

@@ -2,7 +2,7 @@ import { formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { isKept, type ConflictingChange } from '@atoll/core/conflicts/is-kept.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { everyField } from '@atoll/core/conflicts/footprints.js';
-import { fieldsLeftToPeople } from '@atoll/core/conflicts/left-to-people.js';
+import { fieldsLeftToUsers } from '@atoll/core/conflicts/left-to-users.js';
 import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { unknownField } from '@atoll/core/entity/decide-change.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
@@ -116,12 +116,12 @@ function chooseFields(
       const error = { path: '/query/field', code: 'unknown_field', detail } as const;
       throw new OperatingError(error.code, detail, { fields: [error] });
     }
-    const leftToPeople = fieldsLeftToPeople(one);
+    const leftToUsers = fieldsLeftToUsers(one);
     return names
       .map((name): DecidedField => ({
         type: one.name,
         field: name,
-        decision: leftToPeople.includes(name) ? 'person' : 'rule',
+        decision: leftToUsers.includes(name) ? 'user' : 'rule',
       }))
       .filter((found) => field === undefined || found.field === field)
       .filter((found) => decision === undefined || found.decision === decision);

@@ -1,5 +1,5 @@
 import type { UnfinishedOperationResponse } from '@atoll/api/admin-responses.js';
-import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import type { OperatorStep, UnfinishedOperation } from '@atoll/engine/ports/unfinished-operation.js';
 
 type Texts = Pick<UnfinishedOperationResponse, 'summary' | 'effect'>;
@@ -12,7 +12,7 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
   }),
   'close-region': (region) => ({
     summary: `${region} is removed, and still in the settings`,
-    effect: `Reads count as stale, and no type can move to strong. If the database of ${region} has writes that the others lack, it returns only with an empty one.`,
+    effect: `Reads count as stale, and no type can move to strong. If the database of ${region} has writes that the others do not have, it returns only with an empty one.`,
   }),
   'join-region': (region) => ({
     summary: `${region} has not finished joining`,
@@ -22,9 +22,9 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
     summary: `${region} is removed, and still has units of bounded counters`,
     effect: `No region can spend them. Leave them if a new database of ${region} will join.`,
   }),
-  'change-members': (region) => ({
-    summary: `The change of the strong member ${region} has not reached all shards`,
-    effect: 'Elections in these shards need a majority of the old members and of the new ones.',
+  'change-voters': (region) => ({
+    summary: `The change of the voter ${region} has not reached all shards`,
+    effect: 'Elections in these shards need a majority of the old voters and of the new ones.',
   }),
   'move-type': (type) => ({
     summary: `The move of the type ${type} has not finished`,
@@ -36,7 +36,7 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
   }),
 };
 
-/** Adds the words for people, and the commands of the program `atoll`. */
+/** Adds the human-readable description, and the commands of the `atoll` CLI. */
 export function describeOperation(found: UnfinishedOperation): UnfinishedOperationResponse {
   const { operation, subject, doneIn, pendingIn, pendingShards, isHarmful, forward, back } = found;
   return {
@@ -74,17 +74,17 @@ function describeStep(step: OperatorStep): Step {
         `take over the units of ${step.region}`,
         `escrow revoke --from ${step.region} --database-is-destroyed`,
       );
-    case 'change-members':
-      return run('change the members of strong shards', memberCommand(step.change));
+    case 'change-voters':
+      return run('change the voters of strong shards', voterCommand(step.change));
     case 'move':
       return step.isAbort
         ? run('abort the move', `type move ${step.type} --to ${step.to} --abort`)
-        : run('repeat the move', `type move ${step.type} --to ${step.to}`);
+        : run('retry the move', `type move ${step.type} --to ${step.to}`);
   }
 }
 
-function memberCommand(change: MemberChange): string {
-  const words = `region ${change.kind} ${change.region} --strong-member`;
+function voterCommand(change: VoterChange): string {
+  const words = `region ${change.kind} ${change.region} --voter`;
   if (change.kind === 'add') return change.isWitness ? `${words} --witness` : words;
   return change.isStopped ? `${words} --stopped` : words;
 }

@@ -9,7 +9,7 @@ import type {
   ChangedRequest,
   GetManyRequest,
   HistoryQuery,
-  PastQuery,
+  PointInTimeQuery,
   QueryRequest,
 } from '@atoll/api/requests.js';
 import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
@@ -17,7 +17,7 @@ import { isRemovedType, removedValues, shownChange, shownValue } from '@atoll/co
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
-import type { ChangedEntity } from '@atoll/engine/ports/past.js';
+import type { ChangedEntity } from '@atoll/engine/ports/point-in-time.js';
 import {
   TooStale,
   type HistoryEntry,
@@ -55,15 +55,15 @@ export function entityOperations(context: ApiContext) {
       return entityResult(context, request, outcome);
     },
 
-    async getPast(
+    async getAt(
       request: RequestContext,
       ref: EntityRef,
-      query: PastQuery,
+      query: PointInTimeQuery,
     ): Promise<Result<EntityResponse>> {
       assertType(context, ref.type);
       const before = query.before === undefined ? undefined : parseDot(query.before);
       const moment = before ? { before } : { atMillis: Date.parse(query.at ?? '') };
-      const outcome = await service.readPast(ref, moment, readOptions(request)).catch(throwTooStale);
+      const outcome = await service.readAt(ref, moment, readOptions(request)).catch(throwTooStale);
       return entityResult(context, request, outcome, 'did not exist then.');
     },
 
@@ -147,11 +147,11 @@ export function entityOperations(context: ApiContext) {
       const bytes = entries.reduce((sum, entry) => sum + entry.bytes, 0);
       const isLast = entries.length < limit && bytes < pageBytesMax;
       const next = isLast ? null : nextInRegion(region, String(entries.at(-1)?.arrival));
-      // After the page, so that it covers a deletion at the same time.
-      const untilMillis = await service.deletedUntilMillis(ref);
-      const deletedUntil = untilMillis === undefined ? null : new Date(untilMillis).toISOString();
+      // After the page, so that it covers a compaction at the same time.
+      const untilMillis = await service.compactedUntilMillis(ref);
+      const compactedUntil = untilMillis === undefined ? null : new Date(untilMillis).toISOString();
       const shown = entries.map((entry) => historyEntry(type, entry));
-      return { body: { ...ref, entries: shown, next, deletedUntil, region } };
+      return { body: { ...ref, entries: shown, next, compactedUntil, region } };
     },
   };
 }
@@ -206,7 +206,7 @@ export function shownTypes({ types }: Pick<ApiContext, 'types'>): readonly Entit
 export function assertType(context: ApiContext, name: string): EntityType {
   const type = assertKnownType(context, name);
   if (!isRemovedType(type)) return type;
-  const detail = `The entity type '${name}' was removed from the declaration. Clients can only delete its entities.`;
+  const detail = `The entity type '${name}' was removed from the schema. Clients can only delete its entities.`;
   throw new OperatingError('unknown_type', detail);
 }
 
@@ -249,7 +249,7 @@ function highestStaleness(outcomes: readonly ReadOutcome[]): { readonly stalenes
 function throwTooStale(error: unknown): never {
   if (!(error instanceof TooStale)) throw error;
   const { stalenessMillis: stalenessMs, regions } = error.freshness;
-  throw new OperatingError(error.code, error.message, { members: { stalenessMs, regions } });
+  throw new OperatingError(error.code, error.message, { properties: { stalenessMs, regions } });
 }
 
 /** One session token that covers that of the request and the results of the reads. */
@@ -276,17 +276,17 @@ function textDifferences(
   assert(type !== undefined, 'the type of an entity that was read is known');
   if (fields === undefined)
     throw new OperatingError('level_not_available', 'A strong read has no texts. Read them at level quorum.');
-  const refusal = (code: ErrorCode, name: string, detail: string): OperatingError =>
+  const rejection = (code: ErrorCode, name: string, detail: string): OperatingError =>
     new OperatingError(code, detail, { fields: [{ path: `/texts/${name}`, code, detail }] });
   const differences = Object.entries(stateVectors).map(([name, base64]) => {
     const { policy, isRemoved } = type.fields.get(name) ?? {};
-    if (policy === undefined || isRemoved) throw refusal('unknown_field', name, unknownField(type, name));
-    if (policy.name !== 'text') throw refusal('invalid_request', name, `${type.name}.${name} is no text.`);
+    if (policy === undefined || isRemoved) throw rejection('unknown_field', name, unknownField(type, name));
+    if (policy.name !== 'text') throw rejection('invalid_request', name, `${type.name}.${name} is no text.`);
     const { content } = (fields.get(name) ?? policy.initial()) as TextState;
     const stateVector = decodeBase64(base64);
     const difference = stateVector && content.differenceFrom(stateVector);
     if (!difference)
-      throw refusal(
+      throw rejection(
         'invalid_request',
         name,
         `Expected the result of Y.encodeStateVector for ${name}, as base64.`,
@@ -333,22 +333,22 @@ function entityResult(
 
 function changedEntity(
   context: ApiContext,
-  { entity, shard, value, seen, past }: ChangedEntity,
+  { entity, shard, value, seen, inPeriod }: ChangedEntity,
 ): ChangedEntitiesResponse['entities'][number] {
   const present = { ...entity, value: valueForClients(context, entity, value), version: encodeVersion(seen) };
-  if (past instanceof OperatingError)
-    return { ...present, first: null, deleted: false, earlier: null, later: null, error: past.message };
+  if (inPeriod instanceof OperatingError)
+    return { ...present, first: null, deleted: false, earlier: null, later: null, error: inPeriod.message };
   const stamp = ({ dot, time: { wallMillis, counter }, caller }: ChangeStamp) => ({
     dot: formatDot(dot, shard),
     time: { wallMillis, counter },
     caller,
   });
-  const { first, hasDelete, later } = past.summary;
+  const { first, hasDelete, later } = inPeriod.summary;
   return {
     ...present,
     first: stamp(first),
     deleted: hasDelete,
-    earlier: valueForClients(context, entity, past.value),
+    earlier: valueForClients(context, entity, inPeriod.value),
     later: later ? stamp(later) : null,
     error: null,
   };
@@ -362,7 +362,7 @@ function notFound(outcome: ReadOutcome, session: string, absence?: string): Oper
       ? 'was never written, as far as this region knows.'
       : 'is deleted, or nothing was added to it yet.';
   return new OperatingError('not_found', `${entity.type}/${entity.id} ${absence ?? detail}`, {
-    members: {
+    properties: {
       seen: vectorObject(seen),
       version: encodeVersion(seen),
       session,

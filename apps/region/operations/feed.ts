@@ -1,8 +1,8 @@
 import { isRemovedType } from '@atoll/core/entity/removed-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { FairShare } from '@atoll/engine/overload/fair-share.js';
-import type { ChangeNotice, RunningFeed } from '@atoll/engine/ports/service.js';
-import type { NoticeResponse } from '@atoll/api/responses.js';
+import type { ChangeNotification, RunningFeed } from '@atoll/engine/ports/service.js';
+import type { ChangeNotificationResponse } from '@atoll/api/responses.js';
 import { feedClientsMax } from '@atoll/api/limits.js';
 import { encodeVersion, vectorObject } from './result.js';
 import { assertType, valueForClients } from './entities.js';
@@ -25,14 +25,14 @@ export function feedOperations(context: ApiContext) {
 
   return {
     /**
-     * The next notice is read only after `deliver` resolves, so that a slow client does not fill the memory.
+     * The next notification is read only after `deliver` resolves, so that a slow client does not fill the memory.
      *
      * @throws OperatingError unknown_type, overloaded
      */
     follow(
       { caller }: RequestContext,
       { type, id, after, values = true }: FeedQuery,
-      deliver: (notice: NoticeResponse) => Promise<void>,
+      deliver: (notification: ChangeNotificationResponse) => Promise<void>,
     ): RunningFeed {
       if (type !== undefined) assertType(context, type);
       const client = caller?.name ?? '';
@@ -46,10 +46,12 @@ export function feedOperations(context: ApiContext) {
         ...(id === undefined ? {} : { id }),
         ...(after === undefined ? {} : { after }),
       };
-      const feed = service.changes(query, async (notice) => {
-        const known = context.types.get(notice.entity.type);
+      const feed = service.changes(query, async (notification) => {
+        const known = context.types.get(notification.entity.type);
         if (known && isRemovedType(known)) return;
-        await deliver(noticeResponse(context, values ? notice : { ...notice, value: undefined }));
+        await deliver(
+          changeNotificationResponse(context, values ? notification : { ...notification, value: undefined }),
+        );
       });
       open.add(feed);
       const forget = (): void => {
@@ -79,8 +81,11 @@ export function feedOperations(context: ApiContext) {
   };
 }
 
-function noticeResponse(context: ApiContext, notice: ChangeNotice): NoticeResponse {
-  const { position, entity, value, seen, changedFields, cause, dot, time } = notice;
+function changeNotificationResponse(
+  context: ApiContext,
+  notification: ChangeNotification,
+): ChangeNotificationResponse {
+  const { position, entity, value, seen, changedFields, cause, dot, time } = notification;
   const fields = context.types.get(entity.type)?.fields;
   return {
     position,
@@ -89,7 +94,7 @@ function noticeResponse(context: ApiContext, notice: ChangeNotice): NoticeRespon
     version: encodeVersion(seen),
     seen: vectorObject(seen),
     changedFields: changedFields.filter((name) => !fields?.get(name)?.isRemoved),
-    ...(notice.isErasure && { erased: true }),
+    ...(notification.isErasure && { erased: true }),
     cause,
     dot,
     time: { wallMillis: time.wallMillis, counter: time.counter },

@@ -1,11 +1,11 @@
 import type { Quantiles } from '@atoll/adapters/metrics/prometheus.js';
 import type {
-  ChangeMembersResponse,
+  ChangeVotersResponse,
   ErasureResponse,
   ErasuresResponse,
   HandoverResponse,
   LastVerificationResponse,
-  MembersResponse,
+  VotersResponse,
   MoveTypeResponse,
   RegionJoinResponse,
   RegionRemovalResponse,
@@ -18,14 +18,14 @@ import type {
 import type {
   EraseRequest,
   HandoverRequest,
-  MembersRequest,
+  VotersRequest,
   MoveTypeRequest,
   RepairRequest,
   VerifyRequest,
 } from '@atoll/api/requests.js';
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { formatEpoch, noEpoch } from '@atoll/core/consensus/epoch.js';
-import { mayLead, type MemberChange, type Membership } from '@atoll/core/consensus/membership.js';
+import { mayLead, type VoterChange, type Membership } from '@atoll/core/consensus/membership.js';
 import { erasureStatement } from '@atoll/core/entity/erasure.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -49,8 +49,8 @@ import { vectorObject, type Result } from './result.js';
 /** What an operator can do about a stopped stream of the region `origin`, in the region `here`. */
 const adviceFor = {
   fork: (origin: string) =>
-    `${origin} has signed two different events with this number: it has written with a database that was restored or copied. Stop the processes of ${origin}, and follow the runbook atoll-fork`,
-  refused: (_origin: string, here: string) =>
+    `${origin} has signed two different events with this number: it has written with a database that was restored or cloned. Stop the processes of ${origin}, and follow the runbook atoll-fork`,
+  rejected: (_origin: string, here: string) =>
     `${here} cannot store or apply this event, and the log names the reason: remove it, then restart the processes of ${here}`,
   unreadable: (origin: string, here: string) =>
     `${here} cannot read this event: deploy the release of ${origin} in ${here} too, then restart the processes of ${here}`,
@@ -103,9 +103,18 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
       const standing = { state, step, waitsFor: [...waitsFor] };
       const ready = { ready: problem === undefined, problem: problem?.message ?? null, ...standing };
       const { actor, process, shards, owned, servedShards, isolated, pending, quarantined } = status;
-      const members = [...context.allRegions];
+      const allRegions = [...context.allRegions];
       const processes = status.processes?.map((one) => ({ ...one, owned: [...one.owned] })) ?? null;
-      const own = { region, actor, process, members, shards, owned: [...owned], servedShards, processes };
+      const own = {
+        region,
+        actor,
+        process,
+        regions: allRegions,
+        shards,
+        owned: [...owned],
+        servedShards,
+        processes,
+      };
       const clock = { ...status.clock, disagreements: [...status.clock.disagreements] };
       const stoppedStreams = status.stoppedStreams.map(({ dot, shard, reason }) => ({
         dot: formatDot(dot, shard),
@@ -192,7 +201,7 @@ export function statusOperations(context: ApiContext, whyNotReady: RegionService
           signed: isSigned,
         }),
       );
-      return { body: { region, members: [...context.allRegions], erasures } };
+      return { body: { region, regions: [...context.allRegions], erasures } };
     },
 
     async slo(): Promise<Result<SloResponse>> {
@@ -244,9 +253,9 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
   };
   /** Result of a dry run. @throws OperatingError */
   const planHandover = async (shard: number, to: string): Promise<Result<HandoverResponse>> => {
-    const { membership, shards } = await service.strongMembers();
+    const { membership, shards } = await service.voters();
     if (!mayLead(membership, to))
-      throw new OperatingError('invalid_request', `'${to}' is not a member that can lead a shard`);
+      throw new OperatingError('invalid_request', `'${to}' is not a voter that can lead a shard`);
     const found = shards.find((one) => one.shard === shard);
     if (found === undefined)
       throw new OperatingError('invalid_request', `shard ${shard} does not exist or has no owner`);
@@ -255,8 +264,8 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
   };
 
   return {
-    async members(): Promise<Result<MembersResponse>> {
-      const { membership, former, shards } = await service.strongMembers();
+    async voters(): Promise<Result<VotersResponse>> {
+      const { membership, former, shards } = await service.voters();
       return {
         body: {
           region,
@@ -272,13 +281,13 @@ export function clusterOperations({ service, region, audit, join = alreadyJoined
       };
     },
 
-    changeMembers(
+    changeVoters(
       request: RequestContext,
-      { dryRun, ...change }: MembersRequest,
-    ): Promise<Result<ChangeMembersResponse>> {
+      { dryRun, ...change }: VotersRequest,
+    ): Promise<Result<ChangeVotersResponse>> {
       const { maxWaitMillis } = request;
-      return audited(request, { action: 'ChangeMembers', target: change, dryRun }, async () => {
-        const result = await service.changeStrongMembers(memberChange(change), { dryRun, maxWaitMillis });
+      return audited(request, { action: 'ChangeVoters', target: change, dryRun }, async () => {
+        const result = await service.changeVoters(voterChange(change), { dryRun, maxWaitMillis });
         const [before, after] = [describeMembership(result.before), describeMembership(result.after)];
         return { body: { region, applied: result.isApplied, before, after } };
       });
@@ -412,14 +421,14 @@ function withoutLabels([first]: readonly Quantiles[]): SloResponse['commitMillis
   return { count, p50, p99, p999 };
 }
 
-function memberChange({ change, region, witness, stopped }: Omit<MembersRequest, 'dryRun'>): MemberChange {
+function voterChange({ change, region, witness, stopped }: Omit<VotersRequest, 'dryRun'>): VoterChange {
   return change === 'add'
     ? { kind: 'add', region, isWitness: witness === true }
     : { kind: 'remove', region, isStopped: stopped === true };
 }
 
-function describeMembership({ number, members, witnesses }: Membership): ChangeMembersResponse['before'] {
-  return { number, members: members.map((region) => ({ region, witness: witnesses.includes(region) })) };
+function describeMembership({ number, voters, witnesses }: Membership): ChangeVotersResponse['before'] {
+  return { number, voters: voters.map((region) => ({ region, witness: witnesses.includes(region) })) };
 }
 
 function describeMode({

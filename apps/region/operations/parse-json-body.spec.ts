@@ -41,7 +41,7 @@ describe('a JSON body', () => {
     ['numbers', '1'],
     ['small numbers', '0e1'],
     ['strings', '""'],
-    ['members', '{"a":1}'],
+    ['properties', '{"a":1}'],
   ])('of 8 MiB with nothing but %s is rejected before it is decoded or parsed', (_kind, item) => {
     const items = `${item},`.repeat(Math.floor(batchBodyBytesMax / (item.length + 1))).slice(0, -1);
     const read = vi.spyOn(JSON, 'parse');
@@ -63,11 +63,11 @@ describe('a JSON body', () => {
     expect(parseJsonBody(numbers(jsonValuesMax - 10))).toHaveProperty('value.length', jsonValuesMax - 10);
   });
 
-  it('has as many members at its top level as a patch may have fields', () => {
-    const members = (count: number) =>
+  it('has as many properties at its top level as a patch may have fields', () => {
+    const properties = (count: number) =>
       JSON.stringify(Object.fromEntries(Array.from({ length: count }, (_, at) => [`field${at}`, 1])));
-    expect(Object.keys(parse(members(operationsMax)) as object)).toHaveLength(operationsMax);
-    expect(errorOf(members(operationsMax + 1)).code).toBe('too_large');
+    expect(Object.keys(parse(properties(operationsMax)) as object)).toHaveLength(operationsMax);
+    expect(errorOf(properties(operationsMax + 1)).code).toBe('too_large');
   });
 
   it('ends its strings where JSON.parse does', () => {
@@ -114,8 +114,8 @@ describe('a JSON body', () => {
   it.each([
     ['invalid JSON', '{'],
     ['an empty text', ''],
-    ['a repeated key', '{"a":1,"b":{"a":1,"a":2}}'],
-    ['a key repeated by an escape', '{"a":1,"\\u0061":2}'],
+    ['a duplicate key', '{"a":1,"b":{"a":1,"a":2}}'],
+    ['a key duplicated by an escape', '{"a":1,"\\u0061":2}'],
     ['text after the value', '{} {}'],
   ])('is rejected for %s', (_what, text) => {
     expect(errorOf(text).code).toBe('invalid_request');

@@ -26,7 +26,7 @@ export interface TextLimits {
  * Nesting depth and number of values are checked first, on the raw bytes: the code that follows is recursive, and takes up to
  * a hundred times as long as this check, during which no other request is served. Values that Postgres or another JSON reader
  * would change are rejected with their path: U+0000, lone surrogates, integers beyond ±(2^53−1), numbers with digits that a
- * double cannot keep, repeated keys, and the key `__proto__`.
+ * double cannot keep, duplicate keys, and the key `__proto__`.
  *
  * @throws OperatingError invalid_request, too_deep, too_large, invalid_value, out_of_range
  */
@@ -39,12 +39,12 @@ export function parseJsonBody(
   if (values > budget.left)
     throw new OperatingError(
       'too_large',
-      `The JSON of a request may contain ${jsonValuesMax} values: array elements and object members, at all levels.`,
+      `The JSON of a request may contain ${jsonValuesMax} values: array elements and object properties, at all levels.`,
     );
   if (topValues >= operationsMax)
     throw new OperatingError(
       'too_large',
-      `The JSON of a request may have ${operationsMax} members at its top level.`,
+      `The JSON of a request may have ${operationsMax} properties at its top level.`,
     );
   budget.left -= values;
   const text = decode(bytes);

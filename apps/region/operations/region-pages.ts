@@ -1,7 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 
 /**
- * The `next` of a page whose order differs between regions. It names its region, so that another one refuses it instead of
+ * The `next` of a page whose order differs between regions. It names its region, so that another one rejects it instead of
  * returning other entries.
  */
 export function nextInRegion(region: string, place: string): string {
@@ -13,16 +13,16 @@ export function readPlace(region: string, after: string, pattern: RegExp): reado
   const [, from, place = ''] = /^([^.]+)\.(.+)$/s.exec(after) ?? [];
   const parts = pattern.exec(place);
   if (from === undefined || parts === null)
-    throw refusal('invalid_request', 'It must be the `next` of a page.');
+    throw rejection('invalid_request', 'It must be the `next` of a page.');
   if (from === region) return parts.slice(1);
   const detail = `This is a page of the list in region ${from}. Region ${region} has another order.`;
-  throw refusal('page_of_other_region', detail, { regions: [from] });
+  throw rejection('page_of_other_region', detail, { regions: [from] });
 }
 
-function refusal(
+function rejection(
   code: 'invalid_request' | 'page_of_other_region',
   detail: string,
-  members: { readonly regions?: readonly string[] } = {},
+  properties: { readonly regions?: readonly string[] } = {},
 ): OperatingError {
-  return new OperatingError(code, detail, { fields: [{ path: '/query/after', code, detail }], members });
+  return new OperatingError(code, detail, { fields: [{ path: '/query/after', code, detail }], properties });
 }

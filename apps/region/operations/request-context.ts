@@ -78,8 +78,8 @@ export function readRequestContext(headers: RequestHeaders): RequestContext {
 /** Headers of requests, and headers of responses, which a proxy may copy into a request. */
 const knownHeaders: ReadonlySet<string> = new Set([
   ...['atoll-session', 'atoll-consistency', 'atoll-acks', 'atoll-max-wait'],
-  ...['atoll-expect-region', 'atoll-expect-system'],
-  ...['atoll-system', 'atoll-region', 'atoll-request-id', 'atoll-staleness-ms', 'atoll-routes'],
+  ...['atoll-expect-region', 'atoll-expect-deployment'],
+  ...['atoll-deployment', 'atoll-region', 'atoll-request-id', 'atoll-staleness-ms', 'atoll-routes'],
 ]);
 
 /** Without this check, a misspelt header would silently weaken the guarantees of the request. */
@@ -88,7 +88,7 @@ function checkNames(names: Iterable<string>): void {
     if (name.startsWith('atoll-') && !knownHeaders.has(name))
       throw new OperatingError(
         'invalid_request',
-        `There is no header '${name}'. The request headers are Atoll-Session, Atoll-Consistency, Atoll-Acks, Atoll-Max-Wait, Atoll-Expect-Region and Atoll-Expect-System.`,
+        `There is no header '${name}'. The request headers are Atoll-Session, Atoll-Consistency, Atoll-Acks, Atoll-Max-Wait, Atoll-Expect-Region and Atoll-Expect-Deployment.`,
       );
 }
 
@@ -103,7 +103,7 @@ function readLevel(text: string | undefined, session: string | undefined): Level
   if (level !== undefined) return level;
   throw new OperatingError(
     'invalid_request',
-    "Atoll-Consistency must be 'eventual', 'session', 'causal', 'bounded;max=<n>ms' (with ';else=fetch', 'redirect' or 'refuse'), 'quorum' or 'strong'.",
+    "Atoll-Consistency must be 'eventual', 'session', 'causal', 'bounded;max=<n>ms' (with ';else=fetch', 'redirect' or 'reject'), 'quorum' or 'strong'.",
   );
 }
 
@@ -199,25 +199,25 @@ function readTrace(text: string | undefined): string | undefined {
 
 /** The region that has received a request. */
 export interface Addressee {
-  readonly system: string;
+  readonly deployment: string;
   readonly region: string;
 }
 
 /**
- * Refuses a request that names another region or system. An address can lead to any of them, and each would accept the token.
+ * Rejects a request that names another region or deployment. An address can lead to any of them, and each would accept the token.
  *
  * @throws OperatingError wrong_region
  */
 export function checkAddressee(
-  { system, region }: Addressee,
+  { deployment, region }: Addressee,
   header: (name: string) => string | undefined,
 ): void {
   const expectedRegion = header('atoll-expect-region') ?? region;
-  const expectedSystem = header('atoll-expect-system') ?? system;
-  if (expectedRegion === region && expectedSystem === system) return;
-  const expected = `region '${expectedRegion}'${expectedSystem === system ? '' : ` of system '${expectedSystem}'`}`;
+  const expectedDeployment = header('atoll-expect-deployment') ?? deployment;
+  if (expectedRegion === region && expectedDeployment === deployment) return;
+  const expected = `region '${expectedRegion}'${expectedDeployment === deployment ? '' : ` of deployment '${expectedDeployment}'`}`;
   throw new OperatingError(
     'wrong_region',
-    `The request is for ${expected}, but its address leads to region '${region}' of system '${system}'. Correct the address.`,
+    `The request is for ${expected}, but its address leads to region '${region}' of deployment '${deployment}'. Correct the address.`,
   );
 }

@@ -161,8 +161,8 @@ export function writeOperations(context: ApiContext) {
       if (status === undefined)
         throw new OperatingError('write_not_found', `There is no write '${mutationId}' here.`);
       const { entity, state, note = null } = status;
-      const copies = status.copies.map((copy) => ({ ...copy }));
-      return { body: { mutationId, state, type: entity.type, id: entity.id, copies, note, region } };
+      const attempts = status.attempts.map((attempt) => ({ ...attempt }));
+      return { body: { mutationId, state, type: entity.type, id: entity.id, attempts, note, region } };
     },
   };
 }
@@ -209,7 +209,7 @@ function throwIncompleteWrite(error: unknown): never {
   if (!(error instanceof AcksIncomplete)) throw error;
   const { mutationId, dot, shard, seen, changed, session, replayed, confirmed } = error.outcome;
   throw new OperatingError('acks_incomplete', error.message, {
-    members: {
+    properties: {
       mutationId,
       dot: formatDot(dot, shard),
       version: encodeWrittenVersion(seen, error.outcome.hasUnread === true),
@@ -230,7 +230,7 @@ function throwIncompleteTransaction(error: unknown, changes: readonly Transactio
   const { mutationId, session, replayed, confirmed } = outcome;
   const changed = changedEntities(outcome, changes);
   throw new OperatingError('acks_incomplete', error.message, {
-    members: {
+    properties: {
       mutationId,
       changes: changed,
       session,
@@ -391,5 +391,9 @@ function patchPath(path: string, operations: readonly { readonly field: string }
 function withPaths(error: OperatingError, convert: (path: string) => string): OperatingError {
   if (error.fields.length === 0) return error;
   const fields = error.fields.map((field): FieldError => ({ ...field, path: convert(field.path) }));
-  return new OperatingError(error.code, error.message, { fields, members: error.members, cause: error });
+  return new OperatingError(error.code, error.message, {
+    fields,
+    properties: error.properties,
+    cause: error,
+  });
 }

@@ -55,12 +55,16 @@ export class PeerKeys implements OnModuleInit {
   }
 }
 
-/** The system and the region are those of the start, whatever later settings say. */
-function keysOf(settings: Settings, { system, region }: Settings, processes: CallSecrets['processes']): Keys {
+/** The deployment and the region are those of the start, whatever later settings say. */
+function keysOf(
+  settings: Settings,
+  { deployment, region }: Settings,
+  processes: CallSecrets['processes'],
+): Keys {
   return {
     records: createRecordAuth(settings),
-    tokens: createTokenAuth({ system, region, keys: settings.peerKeys }),
-    calls: { regions: sharedSecrets(settings, system), processes },
+    tokens: createTokenAuth({ deployment, region, keys: settings.peerKeys }),
+    calls: { regions: sharedSecrets(settings, deployment), processes },
     fingerprints: keyFingerprints({ ...settings, region }),
   };
 }

@@ -53,9 +53,9 @@ export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
   }
 }
 
-/** Leaves no connection open if it fails. @throws DatabaseRefused; LogUnavailable after `databaseMillisMax` */
+/** Leaves no connection open if it fails. @throws DatabaseRejected; LogUnavailable after `databaseMillisMax` */
 async function openLog(
-  { postgresUrl: url, system, region, shards, standby, copyOf }: Settings,
+  { postgresUrl: url, deployment, region, shards, standby, cloneOf }: Settings,
   types: EntityTypes,
   processId: string,
   { log, restart }: ProcessHost,
@@ -66,11 +66,11 @@ async function openLog(
     try {
       return await openPostgresEventLog({
         url,
-        system,
+        deployment,
         region,
         shards,
         standby,
-        copyOf,
+        cloneOf,
         types,
         applicationName: `atoll ${processId}`,
         onOtherDatabase: restart,

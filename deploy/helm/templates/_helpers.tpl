@@ -51,7 +51,7 @@ env:
     valueFrom: { resourceFieldRef: { resource: limits.memory, divisor: 1Mi } }
   {{- with .Values.env }}{{ toYaml . | nindent 2 }}{{ end }}
 resources: {{- toYaml .Values.resources | nindent 2 }}
-# A process that refuses its settings or its database says why in its last lines.
+# A process that rejects its settings or its database says why in its last lines.
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   readOnlyRootFilesystem: true

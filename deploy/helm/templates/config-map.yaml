@@ -20,4 +20,4 @@ metadata:
 data:
   settings.yaml: {{ required "add --set-file settings=deployment/us/settings.yaml" .Values.settings | toJson }}
 binaryData:
-  atoll.config.js: {{ required "add --set-file declaration=deployment/us/atoll.config.js, which `atoll build` writes" .Values.declaration | b64enc | quote }}
+  atoll.config.js: {{ required "add --set-file schema=deployment/us/atoll.config.js, which `atoll build` writes" .Values.schema | b64enc | quote }}

@@ -19,8 +19,8 @@ spec:
         {{- include "atoll.selector" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
-        # Other settings, or another declaration, replace the pods.
-        checksum/files: {{ print .Values.settings .Values.declaration | sha256sum | quote }}
+        # Other settings, or another schema, replace the pods.
+        checksum/files: {{ print .Values.settings .Values.schema | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 10 }}

@@ -19,7 +19,7 @@ case $(uname -m) in
     packages=(--override-channels --channel conda-forge nodejs=24.16.0)
     ;;
   *)
-    echo "Node: no package for the processor $(uname -m); build on x86_64 or aarch64" >&2
+    echo "Node: no package for the CPU architecture $(uname -m); build on x86_64 or aarch64" >&2
     exit 1
     ;;
 esac

@@ -1,4 +1,4 @@
-/** `npm start`: two regions, the service beside each, and a page that shows both and cuts the link between them. */
+/** `npm start`: two regions, the service beside each, and a web page that shows both and cuts the link between them. */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
@@ -26,13 +26,13 @@ for (const type of ['board', 'card']) {
   const { stdout } = await promisify(execFile)('atoll', args);
   console.log(`atoll import ${type}: ${stdout.trim()}`);
 }
-// The imported cards count against the quota. If they exceed it, the region refuses this change.
+// The imported cards count against the quota. If they exceed it, the region rejects this change.
 const { entities: imported } = await atoll.in.us.card.list({ limit: quota + 1 });
 const cardsLeft = { field: 'cardsLeft', op: 'increment', by: quota - imported.length } as const;
 await atoll.in.us.team.create('acme', [set('quota', quota), cardsLeft]);
 await atoll.converged();
 
-// In production, a service has the addresses of all regions. Here it would then reach around the cut.
+// In production, a service has the addresses of all regions. Here it would then reach around the partition.
 const services = await Promise.all(
   regions.map((nearest) => startService(0, { nearest, regions: { [nearest]: atoll.regions[nearest] } })),
 );
@@ -45,14 +45,14 @@ server.on('request', ({ method, url }, response) => {
     isCut = url === '/cut';
     void (isCut ? atoll.cut('eu') : atoll.heal()).then(() => response.end());
   } else {
-    const page = html
+    const body = html
       .replaceAll('{us}', us)
       .replaceAll('{eu}', eu)
       .replace('{checked}', isCut ? 'checked' : '');
-    response.setHeader('content-type', 'text/html').end(page);
+    response.setHeader('content-type', 'text/html').end(body);
   }
 });
-console.log(`\nFor the program atoll: --endpoint us=${atoll.regions.us} eu=${atoll.regions.eu}`);
+console.log(`\nFor the atoll CLI: --endpoint us=${atoll.regions.us} eu=${atoll.regions.eu}`);
 console.log(`Open http://127.0.0.1:${(server.address() as AddressInfo).port}. Ctrl-C stops everything.`);
 
 await new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve));

@@ -1,11 +1,11 @@
 import { Controller } from '@nestjs/common';
 import type { AtollClient } from '@atoll/client';
 import { InjectAtoll, LiveController, type LiveRules } from '@atoll/nestjs';
-import { findPerson, isDeleted, isOfTeam, type Boards } from '../model.js';
+import { findUser, isDeleted, isOfTeam, type Boards } from '../model.js';
 
 const freeFields = ['column', 'rank', 'title', 'labels', 'description', 'due'];
 
-/** What pages may read and change. Everything else is refused. A string is the reason that the person sees. */
+/** What browsers may read and change. Everything else is rejected. A string is the reason that the user sees. */
 @Controller('live')
 export class BoardLive extends LiveController<Boards> {
   constructor(@InjectAtoll() private readonly atoll: AtollClient<Boards>) {
@@ -21,17 +21,17 @@ export class BoardLive extends LiveController<Boards> {
     },
     card: {
       read: ({ id, request }) => isOfTeam(id, request.user),
-      query: ({ index, where, person, request }) =>
-        index === 'byBoard' ? isOfTeam(where.board, request.user) : where.assignee === person,
-      change: async ({ id, operation, person, request }) => {
+      query: ({ index, where, user, request }) =>
+        index === 'byBoard' ? isOfTeam(where.board, request.user) : where.assignee === user,
+      change: async ({ id, operation, user, request }) => {
         const { value: card } = await this.atoll.session().card.read(id);
         // The change would create the card, without counting against the quota.
         if (card === null) return 'This card does not exist.';
         if (isDeleted(card)) return `“${card.title}” was deleted. Restore it to change it.`;
-        if (operation.field === 'votes') return operation.element === person || 'Vote only for yourself.';
+        if (operation.field === 'votes') return operation.element === user || 'Vote only for yourself.';
         if (operation.field !== 'assignee') return freeFields.includes(operation.field);
-        const owner = findPerson(card.assignee);
-        if (owner === undefined || owner.id === person || request.user.isAdmin) return true;
+        const owner = findUser(card.assignee);
+        if (owner === undefined || owner.id === user || request.user.isAdmin) return true;
         return `Only ${owner.name} or an admin can reassign “${card.title}”.`;
       },
     },

@@ -3,11 +3,11 @@ import { z } from 'zod';
 import type { AtollClient, Session } from '@atoll/client';
 import { eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { AtollSession, InjectAtoll } from '@atoll/nestjs';
-import { isDeleted, isOfTeam, set, type Boards, type Person } from '../model.js';
+import { isDeleted, isOfTeam, set, type Boards, type User } from '../model.js';
 
 export const ADMIN_CLIENT = Symbol('admin client');
 
-type SignedIn = { readonly user: Person };
+type SignedIn = { readonly user: User };
 const newCard = z.object({
   id: z.string(),
   board: z.string(),
@@ -15,12 +15,12 @@ const newCard = z.object({
   rank: z.number(),
   title: z.string(),
 });
-const oneCard = ({ team }: Person) => [{ type: 'team', id: team, field: 'cardsLeft', by: 1 }];
+const oneCard = ({ team }: User) => [{ type: 'team', id: team, field: 'cardsLeft', by: 1 }];
 // Without `ifExists`, the change would create a card again that was just erased.
 const toggle = (session: Session<Boards>, id: string, toggles: number) =>
   session.card.change(id, { field: 'toggles', op: 'raise', value: toggles }, { ifExists: true });
 
-/** What pages cannot do by themselves: all that changes the quota, and erasing. Each request can be repeated. */
+/** What browsers cannot do by themselves: all that changes the quota, and erasing. Each request can be retried. */
 @Controller('cards')
 export class CardsController {
   constructor(
@@ -42,7 +42,7 @@ export class CardsController {
   @Post(':id/delete')
   async delete(@Param('id') id: string, @Req() { user }: SignedIn, @AtollSession() session: Session<Boards>) {
     const card = await this.read(id, user);
-    // A repeated request finds the card deleted. It sends the same change, and gets the answer of its first attempt.
+    // A retried request finds the card deleted. It sends the same change, and gets the answer of its first attempt.
     const toggles = (card.toggles ?? 0) + (isDeleted(card) ? 0 : 1);
     const { changed } = await toggle(session, id, toggles);
     if (changed)
@@ -65,17 +65,17 @@ export class CardsController {
     await eraseEntity(this.admin, { type: 'card', id, reason: 'erased on the board', dryRun: false });
   }
 
-  private async read(id: string, user: Person) {
+  private async read(id: string, user: User) {
     const { value } = await this.atoll.session().card.read(id);
     if (value === null || !isOfTeam(id, user)) throw new HttpException('This card does not exist.', 404);
     return value;
   }
 
   /**
-   * A session for one delete or restore. Its request is made of the card, not of the person. So if two regions that are cut off
-   * both delete a card, Atoll takes that for one repeated request, and the quota gets one card back, not two.
+   * A session for one delete or restore. Its request is made of the card, not of the user. So if two partitioned regions
+   * both delete a card, Atoll takes that for one retried request, and the quota gets one card back, not two.
    */
   private once(id: string, toggles: number) {
-    return this.atoll.session({ request: { key: 'toggle', person: 'service', content: [id, toggles] } });
+    return this.atoll.session({ request: { key: 'toggle', user: 'service', content: [id, toggles] } });
   }
 }

@@ -11,21 +11,21 @@ import type { NestExpressApplication } from '@nestjs/platform-express';
 import type { AtollOptions } from '@atoll/client';
 import { createRegionClient } from '@atoll/client/admin';
 import { AtollModule } from '@atoll/nestjs';
-import { findPerson } from '../model.js';
+import { findUser } from '../model.js';
 import { BoardLive } from './board-live.js';
 import { ADMIN_CLIENT, CardsController } from './cards.controller.js';
 
-/** The token is just the id of a person. A real service verifies it here, and nothing else changes. */
+/** The token is just the id of a user. A real service verifies it here, and nothing else changes. */
 const signedIn: CanActivate = {
   canActivate(context) {
     const request = context.switchToHttp().getRequest();
-    request.user = findPerson(request.headers.authorization?.replace('Bearer ', ''));
+    request.user = findUser(request.headers.authorization?.replace('Bearer ', ''));
     if (request.user === undefined) throw new UnauthorizedException('Sign in first.');
     return true;
   },
 };
 
-/** Starts the service beside one region. It also serves the page. Erasing needs an `adminToken` if the regions have tokens. */
+/** Starts the service beside one region. It also serves the React app. Erasing needs an `adminToken` if the regions have tokens. */
 export async function startService(port: number, atoll: AtollOptions, adminToken?: string) {
   const admin = createRegionClient({
     region: atoll.nearest,
@@ -34,7 +34,7 @@ export async function startService(port: number, atoll: AtollOptions, adminToken
   });
 
   @Module({
-    imports: [AtollModule.forRoot({ ...atoll, person: (request) => request.user.id })],
+    imports: [AtollModule.forRoot({ ...atoll, user: (request) => request.user.id })],
     controllers: [BoardLive, CardsController],
     providers: [{ provide: ADMIN_CLIENT, useValue: admin }],
   })

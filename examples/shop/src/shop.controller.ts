@@ -1,9 +1,9 @@
 import { Body, ConflictException, Controller, Get, Headers, Param, Post, Query, Sse } from '@nestjs/common';
 import type { AtollClient, Session } from '@atoll/client';
 import { AtollSession, InjectAtoll, sse } from '@atoll/nestjs';
-import type declaration from '../atoll.config';
+import type schema from '../atoll.config';
 
-type Shop = typeof declaration;
+type Shop = typeof schema;
 
 interface Line {
   readonly sku: string;
@@ -13,7 +13,7 @@ interface Line {
 interface Checkout {
   /** Absent for a guest. */
   readonly customer?: string;
-  /** For example `2026-05-01T09:30:00.000Z`. The caller sends it, because a repeated request must write the same values. */
+  /** For example `2026-05-01T09:30:00.000Z`. The caller sends it, because a retried request must write the same values. */
   readonly placedAt?: string;
 }
 
@@ -38,8 +38,8 @@ export class ShopController {
   }
 
   /**
-   * A repeated request takes the units once. Of several requests for one cart, one creates the order; the others fail and give
-   * their units back. After a 503 or 504 the units stay taken, so the caller repeats the request with the same key.
+   * A retried request takes the units once. Of several requests for one cart, one creates the order; the others fail and give
+   * their units back. After a 503 or 504 the units stay taken, so the caller retries the request with the same key.
    */
   @Post('carts/:id/checkout')
   async checkout(@Param('id') id: string, @AtollSession() shopper: Session<Shop>, @Body() body?: Checkout) {

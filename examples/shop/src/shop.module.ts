@@ -3,12 +3,12 @@ import type { AtollOptions } from '@atoll/client';
 import { AtollModule } from '@atoll/nestjs';
 import { ShopController } from './shop.controller';
 
-/** This shop has no accounts: everybody may change every cart. With accounts, return the id of the person who is logged in. */
-const person = () => 'anybody';
+/** This shop has no accounts: everybody may change every cart. With accounts, return the id of the user who is logged in. */
+const user = () => 'anybody';
 
 @Module({ controllers: [ShopController] })
 export class ShopModule {
   static with(options: AtollOptions): DynamicModule {
-    return { module: ShopModule, imports: [AtollModule.forRoot({ ...options, person })] };
+    return { module: ShopModule, imports: [AtollModule.forRoot({ ...options, user })] };
   }
 }

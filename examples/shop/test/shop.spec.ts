@@ -4,10 +4,10 @@ import type { INestApplication } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { newMutationId } from '@atoll/client';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
-import type declaration from '../atoll.config';
+import type schema from '../atoll.config';
 import { ShopModule } from '../src/shop.module';
 
-type Shop = typeof declaration;
+type Shop = typeof schema;
 type Region = 'us' | 'eu';
 const names: readonly Region[] = ['us', 'eu'];
 
@@ -39,7 +39,7 @@ async function post(
   const url = await services.get(region)?.getUrl();
   const headers = { 'content-type': 'application/json', 'idempotency-key': key };
   const { status } = await fetch(`${url}${path}`, { method: 'POST', headers, body: JSON.stringify(body) });
-  // The outcome is unknown, so the caller repeats the request with its key. Until then, the units of a checkout stay taken.
+  // The outcome is unknown, so the caller retries the request with its key. Until then, the units of a checkout stay taken.
   return status === 503 || status === 504 ? post(region, path, key, body) : status;
 }
 
@@ -66,7 +66,7 @@ test('carts that are filled on both sides of a partition are merged', async () =
   expect(lines).toEqual(Array(3).fill({ cup: 1, tea: 3 }));
 });
 
-test('a checkout that is repeated in another region, because the first one died, takes its units once', async () => {
+test('a checkout that is retried in another region, because the first one died, takes its units once', async () => {
   for (const region of ['us', 'eu'] as const)
     await atoll.in[region].stock.change('tea', { field: 'units', op: 'increment', by: 10 });
   await add('us', '43', 'tea', 2);
@@ -120,7 +120,7 @@ test('a customer finds the own orders, newest first, also in the other region', 
   });
 });
 
-test('a line without a number is refused', async () => {
+test('a line without a number is rejected', async () => {
   expect(await add('eu', '44', 'tea', 'two' as never)).toBe(422);
 });
 

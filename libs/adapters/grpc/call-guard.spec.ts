@@ -57,7 +57,7 @@ beforeEach(() => void (raw = new RawGrpcClient(`127.0.0.1:${port}`)));
 afterEach(() => raw.close());
 
 describe('the call guard', () => {
-  it('refuses calls to a service that has no rules', async () => {
+  it('rejects calls to a service that has no rules', async () => {
     const { status } = raw.open('/test.Forgotten/Converse');
     expect(await status).toBe(grpcStatusNumbers.PERMISSION_DENIED);
   });

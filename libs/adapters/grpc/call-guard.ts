@@ -61,8 +61,8 @@ interface CallWithStream extends ServerInterceptingCallInterface {
 type Method = Parameters<ServerInterceptor>[0];
 
 /**
- * Applies the rules of each service to its calls when their headers arrive. A refused call costs a few hundred bytes: none of
- * its messages is read, and its stream is closed. Services without rules refuse all calls.
+ * Applies the rules of each service to its calls when their headers arrive. A rejected call costs a few hundred bytes: none of
+ * its messages is read, and its stream is closed. Services without rules reject all calls.
  *
  * @param rules by the full name of the service
  * @param onIdentified called for each accepted call with a token, with `address:port` of the client
@@ -98,7 +98,7 @@ class GuardedCall {
   private ticket: CallTicket | undefined;
   private timer: NodeJS.Timeout | undefined;
   private isHalfClosed = false;
-  private isRefused = false;
+  private isRejected = false;
 
   constructor(
     private readonly method: Method,
@@ -113,7 +113,7 @@ class GuardedCall {
         if (this.accept(metadata)) pass(metadata);
       },
       onReceiveMessage: (message: unknown, pass) => {
-        if (message instanceof OperatingError) return this.refuse(message);
+        if (message instanceof OperatingError) return this.reject(message);
         this.ticket?.bodyReceived();
         pass(message);
       },
@@ -147,7 +147,7 @@ class GuardedCall {
         certificate: () => verifiedCertificate(stream),
       });
     } catch (error) {
-      this.refuse(error);
+      this.reject(error);
       return false;
     }
     if (accepted.isAnonymous !== true) {
@@ -164,7 +164,7 @@ class GuardedCall {
   }
 
   private receive(chunk: Uint8Array, { ticket, messageBytesMax, mayPause }: AcceptedCall): void {
-    if (this.isRefused) return;
+    if (this.isRejected) return;
     try {
       ticket.addBytes(chunk.length);
       const completed = this.messages.read(chunk, messageBytesMax);
@@ -172,14 +172,14 @@ class GuardedCall {
       if (completed > 0) this.stopTimer();
       if (mayPause !== true || this.messages.isWithinMessage) this.startTimer();
     } catch (error) {
-      this.refuse(error);
+      this.reject(error);
     }
   }
 
-  private refuse(error: unknown): void {
+  private reject(error: unknown): void {
     if (!(error instanceof OperatingError)) throw error;
-    if (this.isRefused) return;
-    this.isRefused = true;
+    if (this.isRejected) return;
+    this.isRejected = true;
     const { stream } = this.call;
     // The status follows the responses, and the client may read neither.
     if (stream.headersSent) setTimeout(() => stream.close(constants.NGHTTP2_CANCEL), unreadStatusMillisMax);
@@ -188,7 +188,7 @@ class GuardedCall {
 
   private startTimer(): void {
     this.timer ??= setTimeout(() => {
-      this.refuse(
+      this.reject(
         new OperatingError(
           'invalid_request',
           `The request did not arrive within ${requestReceiveMillisMax} ms.`,

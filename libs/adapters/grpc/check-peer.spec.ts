@@ -89,7 +89,7 @@ it.for<readonly [string, () => readonly [Promise<Caller>, Promise<Caller>], RegE
     /has a certificate that this region does not accept/,
   ],
   [
-    'a region that lacks our CA',
+    'a region that does not have our CA',
     () => [
       otherAuthority
         .issue('us')
@@ -122,7 +122,7 @@ it('tells another gRPC service from a port that is closed', async () => {
   onTestFinished(() => server.forceShutdown());
   await promisify(server.bindAsync.bind(server))(address, ServerCredentials.createInsecure());
   expect(await checkPeer(us, 'eu', address)).toMatchObject({
-    kind: 'refused',
+    kind: 'rejected',
     problems: [{ problem: expect.stringContaining('not as a region of Atoll') }],
   });
 });

@@ -20,8 +20,8 @@ export type PeerReport = { readonly problems: readonly DeploymentProblem[] } &
   /** Both regions accept each other's calls. `clock` is relative to `performance.now()`. */
   (
     | { readonly kind: 'responded'; readonly clock: ClockSample }
-    /** `refused`: the settings of one side are wrong. `silent`: the region may be down or cut off, or may not have started yet. */
-    | { readonly kind: 'refused' | 'silent' }
+    /** `rejected`: the settings of one side are wrong. `silent`: the region may be down or partitioned, or may not have started yet. */
+    | { readonly kind: 'rejected' | 'silent' }
   );
 
 /** `DescribeResponse` of peer.proto. */
@@ -72,8 +72,8 @@ export async function checkPeer(caller: Caller, region: string, address: string)
       ours.acceptedPeerKeys.includes(theirs.usedPeerKey);
     return { kind: 'responded', clock, problems: haveSameKeys ? [] : [problemOf(otherPeerKeys)] };
   } catch (error) {
-    const cause = refusalOf(error, caller.region, region) ?? (await probe(caller, region, address));
-    return { kind: cause.isSilent === true ? 'silent' : 'refused', problems: [problemOf(cause)] };
+    const cause = rejectionOf(error, caller.region, region) ?? (await probe(caller, region, address));
+    return { kind: cause.isSilent === true ? 'silent' : 'rejected', problems: [problemOf(cause)] };
   } finally {
     endpoint.close();
   }
@@ -92,17 +92,17 @@ const otherPeerKeys: Cause = {
   remedy: 'give all regions the same ATOLL_PEER_KEYS',
 };
 
-function refusalOf(error: unknown, caller: string, region: string): Cause | undefined {
+function rejectionOf(error: unknown, caller: string, region: string): Cause | undefined {
   switch ((error as Partial<ServiceError>).code) {
     case status.UNAUTHENTICATED:
       return {
         problem: `does not accept the signature of ${caller}`,
-        remedy: `check that this address in ATOLL_PEERS leads to ${region}, and that both regions have the same ATOLL_SYSTEM and each other's key in ATOLL_PUBLIC_KEYS`,
+        remedy: `check that this address in ATOLL_PEERS leads to ${region}, and that both regions have the same ATOLL_DEPLOYMENT and each other's key in ATOLL_PUBLIC_KEYS`,
       };
     case status.PERMISSION_DENIED:
       return {
         problem: `does not accept the certificate of ${caller}`,
-        remedy: `add the CA of ${caller} to the file ca in ATOLL_TLS of ${region}, and let balancers pass TLS through`,
+        remedy: `add the CA of ${caller} to the file ca in ATOLL_TLS of ${region}, and let load balancers pass TLS through`,
       };
     case status.UNIMPLEMENTED:
       return {

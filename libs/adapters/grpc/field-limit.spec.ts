@@ -41,7 +41,7 @@ describe('a limit of the fields of requests', () => {
       'many changes after an endless length',
       Buffer.from([...unknownField, ...Buffer.alloc(10, 0x80), ...manyChanges]),
     ],
-  ])('refuses %s', (_what, bytes) => {
+  ])('rejects %s', (_what, bytes) => {
     const result = limited['Batch']!.requestDeserialize(bytes);
     expect(result).toBeInstanceOf(OperatingError);
     expect(result).toMatchObject({ code: 'too_large' });

@@ -17,7 +17,7 @@ import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { PeerUnavailable, type Heartbeat } from '@atoll/engine/ports/peers.js';
 import { startNginx } from '@atoll/test/api/nginx.js';
 import { freePort } from '@atoll/test/api/free-port.js';
-import type { Member, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
+import type { JoinedProcess, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
 import { requiredProgram } from '@atoll/test/required-program.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
@@ -54,7 +54,7 @@ interface GrpcHarness extends PeersHarness {
       readonly secrets?: () => CallSecrets;
       readonly endpoints?: ReadonlyMap<string, readonly string[]>;
     },
-  ): Promise<Member & { readonly server: PeerServer; readonly peers: GrpcPeers }>;
+  ): Promise<JoinedProcess & { readonly server: PeerServer; readonly peers: GrpcPeers }>;
   readonly rejections: string[];
   readonly failures: unknown[];
 }
@@ -268,7 +268,7 @@ describe('peers over gRPC', () => {
     expect(await eu.peers.request('us', Buffer.of(1), 2000)).toEqual(Uint8Array.of(1));
     await first.crash();
     await harness.join('us', 0, handlers);
-    // The first attempts can fail while the connection is lost; a refusal would last.
+    // The first attempts can fail while the connection is lost; a rejection would last.
     await vi.waitFor(async () => {
       expect(await eu.peers.request('us', Buffer.of(2), 2000)).toEqual(Uint8Array.of(2));
     }, 20_000);
@@ -360,9 +360,10 @@ describe('peers over gRPC', () => {
       relayHeartbeat: ({ number }) => relayed.push(number),
     });
     const { peers } = await harness.joinAs('us', 0, handlers, {});
-    const sibling = harness.address('us', 1);
-    for (let count = 0; count < 100; count += 1) peers.forward(sibling, Buffer.of(1)).catch(() => undefined);
-    peers.relayHeartbeat(sibling, heartbeatOf('eu', 7));
+    const peerProcess = harness.address('us', 1);
+    for (let count = 0; count < 100; count += 1)
+      peers.forward(peerProcess, Buffer.of(1)).catch(() => undefined);
+    peers.relayHeartbeat(peerProcess, heartbeatOf('eu', 7));
     await expect.poll(() => relayed).toEqual([7]);
   });
 

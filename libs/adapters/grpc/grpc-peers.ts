@@ -24,7 +24,7 @@ import {
 import type { CallSecrets } from './peer-authentication.js';
 import { errorCodeKey } from './peer-definition.js';
 import { methodOf, PeerEndpoint, unavailable, type EndpointUse, type Method } from './peer-endpoint.js';
-import { SiblingStream } from './sibling-stream.js';
+import { ProcessStream } from './process-stream.js';
 import type { TlsCertificates } from './tls-certificates.js';
 
 export interface GrpcPeersOptions {
@@ -34,7 +34,7 @@ export interface GrpcPeersOptions {
   readonly secrets: () => CallSecrets;
   /** Absent: connections without TLS. */
   readonly certificates?: TlsCertificates | undefined;
-  /** Per other region: `host:port` of its processes or of a balancer before them, as this process reaches them. */
+  /** Per other region: `host:port` of its processes or of a load balancer before them, as this process reaches them. */
   readonly endpoints: ReadonlyMap<string, readonly string[]>;
   readonly fetchMillisMax?: number;
   readonly escrowMillisMax?: number;
@@ -62,7 +62,7 @@ const bufferedHeartbeatsMax = 2;
 const bufferedAcksMax = 2000;
 /** Lost notifications are repeated with the next heartbeat. */
 const bufferedNotificationsMax = 2000;
-/** How often an address is tried. Behind a balancer, the next attempt reaches another process. */
+/** How often an address is tried. Behind a load balancer, the next attempt reaches another process. */
 const roundsMax = 3;
 /** Any server at the address chooses the text of its error. */
 const failureLengthMax = 500;
@@ -75,8 +75,8 @@ export class GrpcPeers implements Peers, LocalProcesses {
   readonly #peers = new Map<string, Peer>();
   readonly #failures = new Map<string, string>();
   /** By address. */
-  readonly #siblings = new Map<string, SiblingStream>();
-  /** A heartbeat is encoded once for all siblings. */
+  readonly #processStreams = new Map<string, ProcessStream>();
+  /** A heartbeat is encoded once for all peer processes. */
   #lastRelayed: { readonly heartbeat: Heartbeat; readonly payload: Uint8Array } | undefined;
   #isClosed = false;
   readonly #heartbeatHandlers: ((heartbeat: Heartbeat) => void)[] = [];
@@ -214,11 +214,11 @@ export class GrpcPeers implements Peers, LocalProcesses {
   };
 
   forward(address: string, payload: Uint8Array): Promise<Uint8Array> {
-    return this.#sibling(address)?.request(payload) ?? Promise.reject(unavailable(address, closed));
+    return this.#processStream(address)?.request(payload) ?? Promise.reject(unavailable(address, closed));
   }
 
   relay(address: string, payload: Uint8Array): void {
-    this.#sibling(address)?.relay({ payload });
+    this.#processStream(address)?.relay({ payload });
   }
 
   relayHeartbeat(address: string, heartbeat: Heartbeat): void {
@@ -226,7 +226,7 @@ export class GrpcPeers implements Peers, LocalProcesses {
       const payload = methodOf('StreamHeartbeats').requestSerialize(encodeHeartbeat(heartbeat));
       this.#lastRelayed = { heartbeat, payload };
     }
-    this.#sibling(address)?.relay({ payload: this.#lastRelayed.payload, isHeartbeat: true });
+    this.#processStream(address)?.relay({ payload: this.#lastRelayed.payload, isHeartbeat: true });
   }
 
   close(): void {
@@ -235,7 +235,7 @@ export class GrpcPeers implements Peers, LocalProcesses {
       for (const stream of [...heartbeats, ...acks, ...notifications]) stream.close();
       for (const endpoint of [...endpoints, ...fetchEndpoints]) endpoint.close();
     }
-    for (const sibling of this.#siblings.values()) sibling.end(closed);
+    for (const stream of this.#processStreams.values()) stream.end(closed);
   }
 
   /** Stored events can name a region that has been taken out of the settings. @throws PeerUnavailable */
@@ -246,17 +246,17 @@ export class GrpcPeers implements Peers, LocalProcesses {
   }
 
   /** `undefined` after `close`. */
-  #sibling(address: string): SiblingStream | undefined {
+  #processStream(address: string): ProcessStream | undefined {
     if (this.#isClosed) return undefined;
-    const sibling =
-      this.#siblings.get(address) ??
-      new SiblingStream({
-        endpoint: this.#endpoint(this.#options.region, address, 'sibling'),
+    const stream =
+      this.#processStreams.get(address) ??
+      new ProcessStream({
+        endpoint: this.#endpoint(this.#options.region, address, 'process'),
         responseMillisMax: this.#options.forwardMillisMax ?? forwardMillisMax,
-        onRetired: () => this.#siblings.delete(address),
+        onRetired: () => this.#processStreams.delete(address),
       });
-    this.#siblings.set(address, sibling);
-    return sibling;
+    this.#processStreams.set(address, stream);
+    return stream;
   }
 
   #endpoint(callee: string, address: string, use: EndpointUse): PeerEndpoint {
@@ -277,7 +277,7 @@ interface RegionCall {
 
 /**
  * Calls the addresses of a region one after the other until one responds. That address comes first in later calls. A call
- * that is refused or cut off is repeated, if it has not used up the time for one process.
+ * that is refused or interrupted is retried, if it has not used up the time for one process.
  *
  * @throws PeerUnavailable
  */
@@ -302,8 +302,8 @@ async function callAny<Response>(
     }
     const { code, metadata } = failure as ServiceError;
     // With an error code, the status comes from a handler.
-    const isCutOff = code === status.UNAVAILABLE && metadata.get(errorCodeKey).length === 0;
-    if (!isCutOff || elapsedMillis() >= millisMaxEach) break;
+    const isInterrupted = code === status.UNAVAILABLE && metadata.get(errorCodeKey).length === 0;
+    if (!isInterrupted || elapsedMillis() >= millisMaxEach) break;
   }
   throw unavailable(region, failure);
 }

@@ -1,6 +1,6 @@
 import type { MessageWriter, PeerEndpoint, StreamMethod } from './peer-endpoint.js';
 
-/** Minimum time between two attempts to open a stream. One that a balancer ends after a while is replaced at once. */
+/** Minimum time between two attempts to open a stream. One that a load balancer ends after a while is replaced at once. */
 const reopenMillis = 250;
 
 export interface MessageStreamOptions {

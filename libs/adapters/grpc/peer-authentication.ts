@@ -5,15 +5,15 @@ import { authorizationKey, challengeKey, nonceKey, regionKey } from './peer-defi
 /**
  * Authentication of calls between processes, in both directions. It needs no TLS.
  *
- * A bearer token would give a wrong server at a peer's address the rights of the caller. So the secret itself is never
+ * A bearer token would give a wrong server at a peer's address the permissions of the caller. So the secret itself is never
  * sent. Both ends derive two values from it for each call: a proof, which the caller sends in the headers, and a pad. That
  * encrypts a random key, with which both ends sign every message.
  * A proof is useless for another call, another server or other messages.
  *
- * The values depend on a challenge of the called region, which expires. A recorded call therefore cannot be repeated later than
+ * The values depend on a challenge of the called region, which expires. A recorded call therefore cannot be replayed later than
  * the commands in it are recognized by their mutation ids.
  *
- * A balancer may bring each call to another process. So all processes of a region accept the same challenges, and a call has a
+ * A load balancer may bring each call to another process. So all processes of a region accept the same challenges, and a call has a
  * proof for each secret: during a rotation, the processes know different ones.
  */
 
@@ -121,10 +121,10 @@ export interface AuthenticatedCall {
 }
 
 /**
- * Why a call is refused. `expired` means that its challenge is not from this region, or too old: the caller requests a new
- * one and repeats the call.
+ * Why a call is rejected. `expired` means that its challenge is not from this region, or too old: the caller requests a new
+ * one and retries the call.
  */
-export type Refusal = 'expired' | 'unproven';
+export type AuthenticationFailure = 'expired' | 'unproven';
 
 const hourMillis = 3_600_000;
 /** Proofs and MACs of one call that are compared. More than any rotation needs. */
@@ -134,7 +134,7 @@ const secretsMax = 16;
 export class CallAuthenticator {
   readonly #region: string;
   readonly #secrets: () => CallSecrets;
-  /** The last challenge whose MAC was right. Nearly all calls of an hour have the same one. */
+  /** The last challenge whose MAC was correct. Nearly all calls of an hour have the same one. */
   #verifiedChallenge = '';
 
   /** @param secrets called for each call, because they can change */
@@ -152,7 +152,7 @@ export class CallAuthenticator {
     return [hour, ...this.#macsOf(hour)].join('.');
   }
 
-  authenticate(path: string, metadata: Metadata): AuthenticatedCall | Refusal {
+  authenticate(path: string, metadata: Metadata): AuthenticatedCall | AuthenticationFailure {
     const caller = onlyText(metadata, regionKey);
     const challenge = onlyText(metadata, challengeKey);
     const nonce = onlyText(metadata, nonceKey);

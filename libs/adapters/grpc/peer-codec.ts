@@ -184,13 +184,13 @@ export interface EscrowResponseMessage {
 }
 
 export function encodeEscrowResponse(response: EscrowResponse): EscrowResponseMessage {
-  if (response.kind === 'refused') return { actor: '', seq: 0, errorCode: response.reason };
+  if (response.kind === 'rejected') return { actor: '', seq: 0, errorCode: response.reason };
   return { ...response.dot, errorCode: '' };
 }
 
 export function decodeEscrowResponse(message: EscrowResponseMessage): EscrowResponse | undefined {
   const { actor, seq, errorCode } = message;
-  if (Object.hasOwn(errorCatalogue, errorCode)) return { kind: 'refused', reason: errorCode as ErrorCode };
+  if (Object.hasOwn(errorCatalogue, errorCode)) return { kind: 'rejected', reason: errorCode as ErrorCode };
   if (actor === '' || !Number.isSafeInteger(seq) || seq < 1) return undefined;
   return { kind: 'granted', dot: { actor, seq } };
 }

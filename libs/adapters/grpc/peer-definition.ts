@@ -109,10 +109,10 @@ export const peerServerOptions: ChannelOptions = {
  * For the stream to a process of the same region: large traffic in both directions (see `connectionWindowBytes`). It needs no
  * pings, because the connection ends with the stream, which has pulses.
  */
-export const siblingChannelOptions: ChannelOptions = {
+export const processChannelOptions: ChannelOptions = {
   ...messageLimits,
   'grpc-node.flow_control_window': narrowWindowBytes,
-  'grpc.enable_retries': 0, // the callers decide which calls are safe to repeat
+  'grpc.enable_retries': 0, // the callers decide which calls are safe to retry
   'grpc.enable_channelz': 0, // saves a counter per message. Servers need it: without it, shutdown cannot end connections
   'grpc.enable_http_proxy': 0,
   'grpc.initial_reconnect_backoff_ms': 100,
@@ -123,7 +123,7 @@ export const siblingChannelOptions: ChannelOptions = {
 
 /** For calls to another region: large traffic in both directions over a slow link. */
 export const peerChannelOptions: ChannelOptions = {
-  ...siblingChannelOptions,
+  ...processChannelOptions,
   'grpc.keepalive_time_ms': keepaliveMillis,
   'grpc.keepalive_timeout_ms': keepaliveAnswerMillis,
   'grpc.keepalive_permit_without_calls': 1,

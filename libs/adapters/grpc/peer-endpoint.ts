@@ -19,7 +19,7 @@ import {
   peerMethods,
   peerServiceDefinition,
   pulseSilenceMillisMax,
-  siblingChannelOptions,
+  processChannelOptions,
 } from './peer-definition.js';
 import { channelSecurityOf, type TlsCertificates } from './tls-certificates.js';
 
@@ -39,10 +39,10 @@ export interface EndpointOptions {
  * What an endpoint is used for: calls to a process of the same region, calls to another region, or only fetching events
  * from another region. Each use has its own connection, because their traffic differs.
  */
-export type EndpointUse = 'sibling' | 'peer' | 'fetch';
+export type EndpointUse = 'process' | 'peer' | 'fetch';
 
 const channelOptions = {
-  sibling: siblingChannelOptions,
+  process: processChannelOptions,
   peer: peerChannelOptions,
   fetch: fetchChannelOptions,
 };
@@ -65,7 +65,7 @@ export interface MessageWriter {
 }
 
 /**
- * A gRPC client for one address: a process, or a balancer before several. It connects with the first call and reconnects by
+ * A gRPC client for one address: a process, or a load balancer before several. It connects with the first call and reconnects by
  * itself. It signs requests and verifies responses, so it neither reveals a secret to a wrong server nor believes one.
  */
 export class PeerEndpoint {
@@ -119,12 +119,12 @@ export class PeerEndpoint {
     this.#client.close();
   }
 
-  /** @param mayRepeat whether the challenge may have expired */
+  /** @param mayRetry whether the challenge may have expired */
   async #callSigned(
     path: string,
     message: Uint8Array,
     deadline: number,
-    mayRepeat = this.#challenge !== undefined,
+    mayRetry = this.#challenge !== undefined,
   ): Promise<Buffer> {
     const challenge = this.#currentChallenge();
     const { key, metadata } = await this.#sign(path, challenge, deadline);
@@ -137,7 +137,7 @@ export class PeerEndpoint {
       if (!isServiceError(error)) throw error;
       if (error.code === status.UNAUTHENTICATED) {
         this.#forget(challenge);
-        if (mayRepeat) return this.#callSigned(path, message, deadline, false);
+        if (mayRetry) return this.#callSigned(path, message, deadline, false);
       }
       throw withVerifiedCode(error, key);
     }
@@ -156,7 +156,7 @@ export class PeerEndpoint {
       cause ??= reason;
       stream.cancel();
     };
-    // A balancer answers the pings of the connection itself, also if the process behind it hangs.
+    // A load balancer answers the pings of the connection itself, also if the process behind it hangs.
     const silence = setTimeout(cancel, pulseSilenceMillisMax, 'the process sends no pulse').unref();
     let index = 0;
     stream.on('data', (signed: Buffer) => {
@@ -193,7 +193,7 @@ export class PeerEndpoint {
   #secrets(): readonly Uint8Array[] {
     const { callee, secrets, use } = this.#options;
     const { processes, regions } = secrets();
-    return use === 'sibling' ? processes : (regions.get(callee) ?? []);
+    return use === 'process' ? processes : (regions.get(callee) ?? []);
   }
 
   #currentChallenge(): Promise<string> {

@@ -38,7 +38,7 @@ beforeAll(async () => {
     handlers: {
       fetch: () => Promise.resolve({ events: [Uint8Array.of(1)], proof: Uint8Array.of(2) }),
       cursors: () => Promise.reject(new Error('unexpected call')),
-      grantEscrow: () => Promise.resolve({ kind: 'refused', reason: 'insufficient_rights' }),
+      grantEscrow: () => Promise.resolve({ kind: 'rejected', reason: 'insufficient_escrow' }),
       forward: (payload) => Promise.resolve(payload),
       request: (_region, payload) => Promise.resolve(payload),
       relayHeartbeat: () => undefined,
@@ -76,7 +76,7 @@ function openUnfinished(count: number, method: string): RawCall[] {
 
 describe('the peer service', () => {
   it.each(['Request', 'Forward', 'StreamHeartbeats', 'StreamAcks', 'StreamNotifications'])(
-    'refuses %s without a token when the headers arrive',
+    'rejects %s without a token when the headers arrive',
     async (method) => {
       const calls = Array.from({ length: 100 }, () => raw.open(pathOf(method)));
       for (const { stream } of calls) stream.write(messageStart(peerMessageBytesMax, 1_000));
@@ -101,7 +101,7 @@ describe('the peer service', () => {
     }
   });
 
-  it('refuses a challenge for this hour that no process of the region has made', async () => {
+  it('rejects a challenge for this hour that no process of the region has made', async () => {
     const stranger = new CallAuthenticator('us', () => ({ ...secrets, processes: [Buffer.from('guessed')] }));
     const path = pathOf('Request');
     const resultWith = (challenge: string): unknown => {
@@ -144,8 +144,8 @@ describe('the peer service', () => {
   it('limits the incomplete messages of a region, and serves the others', async () => {
     const calls = openUnfinished(6, 'Request');
     // Four messages fit.
-    const refused = await Promise.race(calls.map(({ status }) => status));
-    expect(refused).toBe(grpcStatusNumbers.RESOURCE_EXHAUSTED);
+    const rejected = await Promise.race(calls.map(({ status }) => status));
+    expect(rejected).toBe(grpcStatusNumbers.RESOURCE_EXHAUSTED);
     await expectServed();
   });
 

@@ -48,7 +48,7 @@ interface Status {
 const where = { requestId: 'r-1', region: 'us' };
 
 describe('richStatusOf', () => {
-  it('contains all members of the HTTP problem', () => {
+  it('contains all properties of the HTTP problem', () => {
     const field = { path: '/operations/0/value', code: 'invalid_value' as const, detail: 'Too long: "ü…"' };
     const problem = problemOf(
       new OperatingError('invalid_value', 'A value is wrong.', { fields: [field] }),
@@ -72,9 +72,9 @@ describe('richStatusOf', () => {
     });
   });
 
-  it('contains the extra members of an error code, and BadRequest only if there are field errors', () => {
+  it('contains the extra properties of an error code, and BadRequest only if there are field errors', () => {
     const error = new OperatingError('not_found', 'Never written.', {
-      members: {
+      properties: {
         seen: { 'eu~1': 3 },
         session: 's',
       },

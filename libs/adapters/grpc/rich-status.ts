@@ -67,10 +67,10 @@ function errorInfo(problem: Problem): object {
     requestId,
     region,
     errors: _errors,
-    ...members
+    ...properties
   } = problem;
   const metadata: Record<string, string> = { retryable: String(retryable), requestId, region, title };
-  for (const [name, value] of Object.entries(members))
+  for (const [name, value] of Object.entries(properties))
     metadata[name] = typeof value === 'string' ? value : JSON.stringify(value);
   return { reason: code, domain: errorDomain, metadata };
 }

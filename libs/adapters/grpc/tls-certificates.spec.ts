@@ -64,11 +64,11 @@ describe('peers over TLS', () => {
   it('serve other regions and processes of the same region with certificates of their regions', async () => {
     const { address } = await startUs(new TlsCertificates(us!));
     expect(await request(connect('eu', eu, address))).toEqual(Uint8Array.from(Buffer.from('ping')));
-    const sibling = connect('us', us, address);
-    expect(await sibling.forward(address, Uint8Array.of(1))).toEqual(Uint8Array.of(1));
+    const peerProcess = connect('us', us, address);
+    expect(await peerProcess.forward(address, Uint8Array.of(1))).toEqual(Uint8Array.of(1));
   });
 
-  it('refuse callers without a valid certificate of their region, even if they have its secret', async () => {
+  it('reject callers without a valid certificate of their region, even if they have its secret', async () => {
     const { address, received, rejected } = await startUs(new TlsCertificates(us!));
     const strangers = [
       ap!,
@@ -100,7 +100,7 @@ describe('peers over TLS', () => {
     }
   });
 
-  it('refuse connections between a process with TLS and one without', async () => {
+  it('reject connections between a process with TLS and one without', async () => {
     const withTls = await startUs(new TlsCertificates(us!));
     const withoutTls = await startUs(undefined);
     await expect(request(connect('eu', undefined, withTls.address))).rejects.toThrow(/UNAVAILABLE/);

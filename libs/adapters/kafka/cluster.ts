@@ -30,7 +30,7 @@ export interface Cluster extends ClusterSecurity {
   readonly brokers: readonly string[];
 }
 
-/** Options for Node's `tls.connect`, without undefined members: Node treats `undefined` differently from absent. */
+/** Options for Node's `tls.connect`, without undefined properties: Node treats `undefined` differently from absent. */
 export function tlsOptionsOf({ ca, cert, key }: ClusterTls): { ca?: string[]; cert?: string; key?: string } {
   return {
     ...(ca === undefined ? {} : { ca: [ca] }),

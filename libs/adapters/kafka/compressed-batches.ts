@@ -99,7 +99,7 @@ export async function readExpanded(
       if (isClosed || from === undefined) return;
       const expanded = expand(record);
       if (expanded === undefined) options.onUnreadable?.();
-      // The receiver refuses and counts a record without a value.
+      // The receiver rejects and counts a record without a value.
       const all = expanded ?? [{ offset: record.offset, value: new Uint8Array(), proof: undefined }];
       // A broker returns whole batches, also if reading begins inside one.
       const unread = all.filter(({ offset }) => offset >= from);
@@ -162,7 +162,7 @@ function decodeRecords(bytes: Buffer, count: number, firstOffset: bigint): reado
       const [name, content] = [readBytes(), readBytes()];
       if (name.equals(proofName)) [proof, proofs] = [content, proofs + 1];
     }
-    // A repeated header is not from Atoll.
+    // A duplicate header is not from Atoll.
     return { offset, value, proof: proof && proofs === 1 ? Buffer.from(proof) : undefined };
   });
 }

@@ -92,7 +92,7 @@ describe.each(driverNames)('topics with %s', (driver) => {
     let found: readonly IncomingRecord[] = [];
     await until(async () => {
       found = await transport.lastOwnRecords().catch((error: unknown) => {
-        if (error instanceof TransportUnavailable) return []; // a new broker refuses its first consumer group
+        if (error instanceof TransportUnavailable) return []; // a new broker rejects its first consumer group
         throw error;
       });
       return found.length > 0;

@@ -62,7 +62,7 @@ export class KafkaTransport implements Transport {
       () => true,
       () => false,
     );
-    if (this.#isLocalClusterUp) await checks.refuseOtherShardCount(this.#settings);
+    if (this.#isLocalClusterUp) await checks.rejectOtherShardCount(this.#settings);
     if (telemetry) this.#watch ??= new checks.ClusterWatch(this.#settings, telemetry);
   }
 
@@ -76,8 +76,8 @@ export class KafkaTransport implements Transport {
   }
 
   async writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
-    const { region, system } = this.#settings;
-    const producer = this.#producer(region, 'control', controlTopicOf(system));
+    const { region, deployment } = this.#settings;
+    const producer = this.#producer(region, 'control', controlTopicOf(deployment));
     await this.#observe(
       region,
       'write heartbeats',
@@ -119,8 +119,8 @@ export class KafkaTransport implements Transport {
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
-    const { system, region } = this.#settings;
-    const records = await this.#lastRecordsOf(region, controlTopicOf(system), controlRecordsRead);
+    const { deployment, region } = this.#settings;
+    const records = await this.#lastRecordsOf(region, controlTopicOf(deployment), controlRecordsRead);
     const isOfOtherRegion = (record: IncomingRecord): boolean =>
       senderOf(record).some((sender) => sender.region !== region);
     return records.findLast((record) => record.shard === 0 && !isOfOtherRegion(record));
@@ -249,7 +249,7 @@ export class KafkaTransport implements Transport {
   }
 
   get #ownTopic(): string {
-    return topicOf(this.#settings.region, this.#settings.system);
+    return topicOf(this.#settings.region, this.#settings.deployment);
   }
 
   get #driver(): KafkaDriver {

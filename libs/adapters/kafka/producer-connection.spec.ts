@@ -75,7 +75,7 @@ describe('ProducerConnection', () => {
     expect(log).toEqual(['1 sends a', '1 closes', '2 sends c']);
   });
 
-  it('repeats a later request on a new connection, instead of failing after the first one each time', async () => {
+  it('retries a later request on a new connection, instead of failing after the first one each time', async () => {
     const sent = new Set<number>();
     // As under a quota: each connection answers one request.
     const { connection, log } = connect((sender) =>

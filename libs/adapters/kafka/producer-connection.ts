@@ -12,13 +12,13 @@ export interface ProducerConnectionOptions {
   /** Creates the topic if it is missing. All connections to a cluster share this call. */
   readonly ensureTopic: () => Promise<void>;
   readonly openSender: () => Sender;
-  /** The cluster has refused this record for its size, and it is not sent again. */
+  /** The cluster has rejected this record for its size, and it is not sent again. */
   readonly onTooLarge: (record: OutgoingRecord) => void;
 }
 
 /**
  * Publishes to one topic of one cluster, one request at a time. It connects with the first request, and again after a
- * failure. A failed request may still arrive at the cluster: the publisher repeats it, and receivers order and
+ * failure. A failed request may still arrive at the cluster: the publisher retries it, and receivers order and
  * deduplicate events by their sequence numbers.
  *
  * A record that is too large for the cluster is left out, because it would hold back all others for ever. Receivers notice the gap,

@@ -8,7 +8,7 @@ export type KafkaDriverName = 'kafkajs' | 'platformatic';
 export interface KafkaSettings {
   readonly driver: KafkaDriverName;
   /** Part of the names of topics and consumer groups. Absent: the default. */
-  readonly system?: string;
+  readonly deployment?: string;
   /** The region of this process. */
   readonly region: string;
   /** Per region, including this one: the addresses of its brokers, `host:port`, as this process reaches them. */
@@ -35,8 +35,8 @@ export function clusterOf({ brokers, security }: KafkaSettings, region: string):
 }
 
 /** The beginning of the names of this region's consumer groups. */
-export function groupPrefixOf({ system, region }: KafkaSettings): string {
-  return `${kafkaPrefixOf(system)}${region}.`;
+export function groupPrefixOf({ deployment, region }: KafkaSettings): string {
+  return `${kafkaPrefixOf(deployment)}${region}.`;
 }
 
 export interface KafkaLogLine {

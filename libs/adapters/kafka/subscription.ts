@@ -135,7 +135,7 @@ export class KafkaSubscription implements Subscription {
         await this.#queue.untilRoom(); // the queue may be full of records from earlier readers
         const fetched = Promise.withResolvers<undefined>();
         open = await this.#openReader(() => fetched.resolve(undefined));
-        // A cluster that refuses each fetch still lets a reader open.
+        // A cluster that rejects each fetch still lets a reader open.
         if (this.#isReading !== false || (await Promise.race([ended, fetched.promise])) === undefined) {
           this.#isReading = this.#hasReader = true;
           watch?.succeeded(region, 'read');

@@ -7,20 +7,20 @@ import { limits, type KafkaSettings } from './settings.js';
 const defaultReplicationFactor = -1;
 
 /** Holds heartbeats for external consumers, and for the check after a start of Postgres. */
-export function controlTopicOf(system: string | undefined): string {
-  return `${kafkaPrefixOf(system)}control`;
+export function controlTopicOf(deployment: string | undefined): string {
+  return `${kafkaPrefixOf(deployment)}control`;
 }
 
 /** A few days of heartbeats. Kafka deletes a segment only if this much remains. */
 const controlTopicBytes = 1024 ** 3;
 
 export function eventTopicShape(settings: KafkaSettings, origin: string): TopicShape {
-  return topicShape(settings, topicOf(origin, settings.system), settings.shards);
+  return topicShape(settings, topicOf(origin, settings.deployment), settings.shards);
 }
 
 /** Limited by size, not by time: a region that was stopped for weeks needs its last heartbeat as evidence (PROTOCOL §9). */
 function controlTopicShape(settings: KafkaSettings): TopicShape {
-  const shape = topicShape(settings, controlTopicOf(settings.system), 1);
+  const shape = topicShape(settings, controlTopicOf(settings.deployment), 1);
   const retention = { 'retention.ms': '-1', 'retention.bytes': String(controlTopicBytes) };
   return { ...shape, config: { ...shape.config, ...retention } };
 }

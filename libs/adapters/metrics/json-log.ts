@@ -5,7 +5,7 @@ export type Log = (level: LogLevel, message: string, details?: Readonly<Record<s
 
 export interface JsonLogConfig {
   readonly level: Exclude<LogLevel, 'audit'>;
-  /** Members of every line, such as region and process. */
+  /** Properties of every line, such as region and process. */
   readonly common: Readonly<Record<string, unknown>>;
   readonly write: (line: string) => void;
   readonly now: () => Date;
@@ -13,7 +13,7 @@ export interface JsonLogConfig {
 
 const order: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3, audit: 4 };
 
-/** Writes one JSON object per line: `time`, `level`, `message`, the common members and the details. */
+/** Writes one JSON object per line: `time`, `level`, `message`, the common properties and the details. */
 export function createJsonLog({ level: lowest, common, write, now }: JsonLogConfig): Log {
   return (level, message, details = {}) => {
     if (order[level] < order[lowest]) return;

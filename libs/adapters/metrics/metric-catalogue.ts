@@ -16,7 +16,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Commands, by outcome: `executed`, `replayed` (a retry), or `failed` with the error code',
     labels: ['type', 'outcome', 'code'],
   },
-  requests_refused_total: {
+  requests_rejected_total: {
     help: 'Requests and commands answered `overloaded`, by the limit that was reached: requests, bytes of request bodies, or commands',
     labels: ['reason'],
   },
@@ -26,7 +26,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
   },
   events_committed_total: { help: 'Events created in this region', labels: [] },
   commits_failed_total: {
-    help: 'Transactions that the database did not store, or not in time. They are repeated. The log has the error of Postgres',
+    help: 'Transactions that the database did not store, or not in time. They are retried. The log has the error of Postgres',
     labels: [],
   },
   events_received_total: { help: 'Events of other regions stored here', labels: ['from'] },
@@ -38,17 +38,17 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Writes that were stored but not confirmed by the requested number of regions in time',
     labels: [],
   },
-  reads_refused_total: {
+  reads_rejected_total: {
     help: 'Reads at level bounded, quorum or strong that failed, by error code',
     labels: ['level', 'code'],
   },
   events_redelivered_total: { help: 'Received events that were already stored', labels: [] },
-  heartbeats_refused_total: {
+  heartbeats_rejected_total: {
     help: 'Heartbeats that no correct region sends: they name unknown shards, or more actors than regions can have',
     labels: ['from'],
   },
-  records_refused_total: {
-    help: 'Kafka records and fetched events that were rejected before they were stored: malformed, forged, not from a member or an accepted actor, or of a stream with too many unapplied events',
+  records_rejected_total: {
+    help: 'Kafka records and fetched events that were rejected before they were stored: malformed, forged, not from a configured region or an accepted actor, or of a stream with too many unapplied events',
     labels: ['reason'],
   },
   reorder_buffered_total: {
@@ -89,13 +89,13 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Stored events that were read to compute an entity again or to find its conflicts',
     labels: ['type'],
   },
-  events_deleted_total: { help: 'Events that a base has replaced', labels: ['type'] },
+  events_compacted_total: { help: 'Events that a base snapshot has replaced', labels: ['type'] },
   log_gaps_total: {
-    help: 'Reads that missed an event which the region had stored and has not deleted: the database is damaged',
+    help: 'Reads that missed an event which the region had stored and has not compacted: the database is damaged',
     labels: [],
   },
   escrow_requests_total: {
-    help: 'Escrow requests to other regions, by result: `granted`, `refused`, or `none` if there was no response',
+    help: 'Escrow requests to other regions, by result: `granted`, `rejected`, or `none` if there was no response',
     labels: ['from', 'result'],
   },
   escrow_revocations_total: {
@@ -116,7 +116,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: [],
   },
   unexpected_errors_total: {
-    help: 'Bugs of Atoll: an unexpected error refused one item of a batch (`command`, `event`, `task`, `replay`) or ended a call of another process (`message`). The log has the details',
+    help: 'Bugs of Atoll: an unexpected error rejected one item of a batch (`command`, `event`, `task`, `replay`) or ended a call of another process (`message`). The log has the details',
     labels: ['during'],
   },
   events_published_total: { help: 'Events acknowledged by a Kafka cluster', labels: ['to'] },

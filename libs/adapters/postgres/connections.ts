@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import pg from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
-import { DatabaseRefused, failureOf, messageOf, sqlStateOf } from './failures.js';
+import { DatabaseRejected, failureOf, messageOf, sqlStateOf } from './failures.js';
 import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js';
 import {
   openSession,
@@ -40,7 +40,7 @@ export class ConnectionFailed extends LogUnavailable {
 const connectMillisMax = 3_000;
 const backoffMillisFirst = 20;
 const backoffMillisMax = 500;
-/** Firewalls and balancers drop a connection that is silent for some minutes, and tell neither end. */
+/** Firewalls and load balancers drop a connection that is silent for some minutes, and tell neither end. */
 const keepAliveMillis = 30_000;
 
 /** A pool of connections to one database. It reconnects after an outage of any length. */
@@ -143,7 +143,7 @@ export class Connections {
       try {
         return await action(session);
       } catch (error) {
-        if (session.isPooled || failureOf(error) !== 'refused') isBroken = true;
+        if (session.isPooled || failureOf(error) !== 'rejected') isBroken = true;
         if (sqlStateOf(error) !== serverChanged || replaced === this.options.connections) throw error;
       } finally {
         client.removeListener('error', onError);
@@ -166,7 +166,7 @@ export class Connections {
       try {
         return await this.pool.connect();
       } catch (error) {
-        if (error instanceof DatabaseRefused) throw new LogUnavailable(error.message, { cause: error });
+        if (error instanceof DatabaseRejected) throw new LogUnavailable(error.message, { cause: error });
         const advice = adviceFor(error, this.options.url);
         if (advice.isLasting || performance.now() + backoffMillis >= deadline)
           throw new ConnectionFailed(`cannot connect to Postgres: ${messageOf(error)}`, advice, {

@@ -16,7 +16,7 @@ const region = `
 -- The region that owns this database. One row, written when the database is created.
 create table atoll.region_identity (
   singleton boolean primary key default true check (singleton),
-  system text not null default 'default',
+  deployment text not null default 'default',
   region text not null,
   actor text not null,
   shards smallint not null,
@@ -292,7 +292,7 @@ end $$;
 /** Compaction and erasure: see PROTOCOL §16 and §17, and the folder `retention`. */
 const retention = `
 -- States of entities after their compacted events. Unlike checkpoints, they cannot be computed again.
-create table atoll.base (
+create table atoll.base_snapshot (
   events bigint not null,
   shard smallint not null,
   entity_type text collate "C" not null,
@@ -302,7 +302,7 @@ create table atoll.base (
 ) with (fillfactor = 70);
 
 -- Per stream and type: the last event that compaction may delete.
-create table atoll.last_deleted (
+create table atoll.last_compacted (
   seq bigint not null,
   until_millis bigint not null,
   shard smallint not null,
@@ -312,7 +312,7 @@ create table atoll.last_deleted (
 ) with (fillfactor = 20);
 
 -- The stored cursors of each shard, once an hour. The age of an event is the number of watermarks that cover it.
-create table atoll.mark (
+create table atoll.watermark (
   number bigint not null,
   created_millis bigint not null,
   shard smallint not null,
@@ -344,24 +344,24 @@ create index erasure_entity on atoll.erasure (entity_type, entity_id);
 create index erasure_open on atoll.erasure (shard, actor, seq) where completed_at is null;
 `;
 
-/** Filling an empty database from another region's: see ADR 0046, and the folder `copy`. */
+/** Filling an empty database from another region's: see ADR 0046, and the folder `bootstrap`. */
 const bootstrap = `
 -- One row while this database bootstraps.
-create table atoll.copy_progress (
+create table atoll.bootstrap_progress (
   steps integer not null default 0,
   singleton boolean primary key default true check (singleton),
   progress json not null
 );
 
 -- Rows that the last step of the bootstrap stores.
-create table atoll.copy_page (
+create table atoll.bootstrap_page (
   step integer primary key,
   table_name text not null,
   rows text not null
 );
 
 -- The snapshots of this database from which other regions bootstrap.
-create table atoll.copy_snapshot (
+create table atoll.bootstrap_snapshot (
   read_at timestamptz not null default clock_timestamp(),
   region text collate "C" primary key,
   id text not null

@@ -31,7 +31,7 @@ import {
 import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { eventOf } from '@atoll/test/properties/make-event.js';
-import { DatabaseRefused } from './failures.js';
+import { DatabaseRejected } from './failures.js';
 import { migrate } from './migrate.js';
 import { migrations } from './migrations.js';
 import {
@@ -85,7 +85,7 @@ describe('the identity of a region', () => {
   test('rejects another number of shards and names both', async () => {
     await open();
     const opening = open({ shards: 8 });
-    await expect(opening).rejects.toBeInstanceOf(DatabaseRefused);
+    await expect(opening).rejects.toBeInstanceOf(DatabaseRejected);
     await expect(opening).rejects.toThrow(/4 shards.* 8/);
   });
 
@@ -94,22 +94,24 @@ describe('the identity of a region', () => {
     await expect(open({ region: 'us' })).rejects.toThrow(/'eu'.*'us'/);
   });
 
-  test('rejects another system, unless the database is a copy and the setting names its system', async () => {
-    const original = await open({ system: 'production' });
-    await expect(open({ system: 'staging' })).rejects.toThrow(/'production'.*'staging'.*=production\/eu$/);
-    await expect(open({ system: 'staging', copyOf: 'eu' })).rejects.toThrow(/belongs to system/);
-    const asCopy = { system: 'staging', copyOf: 'production/eu' };
-    await expect(open(asCopy)).rejects.toThrow(/itself, and no copy/);
+  test('rejects another deployment, unless the database is a clone and the setting names its deployment', async () => {
+    const original = await open({ deployment: 'production' });
+    await expect(open({ deployment: 'staging' })).rejects.toThrow(
+      /'production'.*'staging'.*=production\/eu$/,
+    );
+    await expect(open({ deployment: 'staging', cloneOf: 'eu' })).rejects.toThrow(/belongs to deployment/);
+    const asClone = { deployment: 'staging', cloneOf: 'production/eu' };
+    await expect(open(asClone)).rejects.toThrow(/itself, not a clone/);
 
     await sql.query('update atoll.region_identity set database_oid = 1');
-    const { identity } = await open(asCopy);
-    expect(identity).toMatchObject({ system: 'staging', region: 'eu' });
+    const { identity } = await open(asClone);
+    expect(identity).toMatchObject({ deployment: 'staging', region: 'eu' });
     expect(identity.actor).not.toBe(original.identity.actor);
-    expect((await open(asCopy)).identity).toEqual(identity);
+    expect((await open(asClone)).identity).toEqual(identity);
   });
 
   test.each(['none', 'synchronous'] as const)(
-    'needs another actor in a database that was restored or copied, with standby %s (INV-8)',
+    'needs another actor in a database that was restored or cloned, with standby %s (INV-8)',
     async (standby) => {
       await open();
       await sql.query('update atoll.region_identity set system_identifier = 42');
@@ -119,10 +121,10 @@ describe('the identity of a region', () => {
   );
 });
 
-test('needs another actor in a copy on the same server (INV-8)', async () => {
+test('needs another actor in a clone on the same server (INV-8)', async () => {
   await open();
   await sql.query('update atoll.region_identity set database_oid = 1');
-  expect(await (await open()).database.read()).toMatchObject({ loss: expect.stringMatching(/is a copy/) });
+  expect(await (await open()).database.read()).toMatchObject({ loss: expect.stringMatching(/is a clone/) });
 });
 
 test('no shard is taken over before a server that was started is checked (INV-8)', async () => {
@@ -180,7 +182,7 @@ describe('another actor for the same database', () => {
     for (const { actors } of await next.owners())
       expect(actors).toEqual({
         isJoined: false,
-        successions: new Map([['eu', own]]),
+        replacementRecords: new Map([['eu', own]]),
         removed: new Map(),
         lastSeqs: new Map(),
       });
@@ -189,10 +191,10 @@ describe('another actor for the same database', () => {
 });
 
 describe('migrations', () => {
-  test('reject a database that a newer program has migrated', async () => {
+  test('reject a database that a newer build has migrated', async () => {
     await open();
     await sql.query(`insert into atoll.migration (number, name) values (99, 'from the future')`);
-    await expect(open()).rejects.toThrow(/version 99, but this program supports versions up to \d+/);
+    await expect(open()).rejects.toThrow(/version 99, but this build supports versions up to \d+/);
   });
 
   test('reject a database of a build that stores data in another format', async () => {
@@ -224,7 +226,7 @@ describe('migrations', () => {
 });
 
 describe('SQL views', () => {
-  /** Fields that are declared without a schema. */
+  /** Fields that are declared without a value schema. */
   const anyJson = (...names: string[]) => names.map((name) => ({ name, policy: null }));
   const value = (json: unknown): string => JSON.stringify(json);
   const cartType = (fields: Fields) =>
@@ -265,7 +267,7 @@ describe('SQL views', () => {
     await expect(sql.query(`update atoll.entity_view set id = '2'`)).rejects.toThrow('read-only');
   });
 
-  test('of types refuse a reader unless the region serves, and is as fresh as the reader asks', async () => {
+  test('of types reject a reader unless the region serves, and is as fresh as the reader asks', async () => {
     const log = await open();
     await log.createTypeViews([{ name: 'cart', fields: [] }]);
     const read = (accepted = '') =>
@@ -496,7 +498,7 @@ describe('SQL views', () => {
     expect((await sql.query('select x from reports.mine')).rows).toEqual([{ x: '2' }]);
   });
 
-  test('change with the declaration of their type and are dropped with it', async () => {
+  test('change with the schema of their type and are dropped with it', async () => {
     const log = await open();
     const [a, b] = [
       { name: 'a', fields: anyJson('x') },
@@ -515,7 +517,7 @@ describe('SQL views', () => {
     ]);
   });
 
-  test('keep the type of a column when a rollback takes away the schema of its field', async () => {
+  test('keep the type of a column when a rollback takes away the value schema of its field', async () => {
     const log = await open();
     const writer = await Writer.of(log);
     await writer.write({ entities: [{ ...entityRow(cart('1')), value: value({ cents: 250 }) }] });
@@ -528,7 +530,7 @@ describe('SQL views', () => {
     expect(created).toEqual([]);
   });
 
-  test('keep the rights of a read-only role when their type changes', async () => {
+  test('keep the privileges of a read-only role when their type changes', async () => {
     const log = await open();
     await log.createTypeViews([{ name: 'a', fields: anyJson('x', 'gone') }]);
     const [reader, other] = [await database.createRole(), await database.createRole()];

@@ -15,7 +15,7 @@ import {
 } from '@atoll/schema';
 import { cart, otherActor, storedEvent, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
-import { DatabaseRefused } from './failures.js';
+import { DatabaseRejected } from './failures.js';
 import { openPostgresEventLog, type PostgresEventLog } from './postgres-event-log.js';
 
 let database: ScratchDatabase;
@@ -66,7 +66,7 @@ afterEach(async () => {
 });
 afterAll(() => database?.drop());
 
-describe('a changed declaration', () => {
+describe('a changed schema', () => {
   test.each([
     [
       'changes the policy of a field with events',
@@ -80,7 +80,7 @@ describe('a changed declaration', () => {
     async (_change, other, message) => {
       await writeNote(await open(declared()));
       const opening = open(declared(other));
-      await expect(opening).rejects.toBeInstanceOf(DatabaseRefused);
+      await expect(opening).rejects.toBeInstanceOf(DatabaseRejected);
       await expect(opening).rejects.toThrow(message);
       await open(declared());
     },
@@ -133,7 +133,7 @@ describe('a changed declaration', () => {
     expect((await stored(log))?.fields.note?.policy).toMatchObject({ name: 'counter' });
   });
 
-  test('can change schemas and schema versions in both directions', async () => {
+  test('can change value schemas and schema versions in both directions', async () => {
     await writeNote(await open(declared()));
     await open(declared({ ...withNote(lastWriterWins(z.number())), schemaVersion: 2 }));
     await open(declared({ schemaVersion: 1 }));

@@ -11,7 +11,7 @@ import {
 } from '@atoll/core/entity/type-compatibility.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { isNotDiscarded } from './event-reads.js';
-import { DatabaseRefused } from './failures.js';
+import { DatabaseRejected } from './failures.js';
 
 const connectMillisMax = 10_000;
 
@@ -19,14 +19,14 @@ const connectMillisMax = 10_000;
  * Checks that the declared types can read all stored events, then adds them to the stored descriptions. Fields and types that are no
  * longer declared stay stored. Call it in the transaction that migrates.
  *
- * @throws DatabaseRefused with all incompatible changes
+ * @throws DatabaseRejected with all incompatible changes
  */
 export async function declareTypes(client: ClientBase, types: EntityTypes): Promise<void> {
   const stored = await lockTypes(client);
   const unreadable = await findUnreadable(client, stored.values(), types);
   if (unreadable.length > 0)
-    throw new DatabaseRefused(
-      `the declaration cannot read events that this region stores:\n  ${unreadable.join('\n  ')}`,
+    throw new DatabaseRejected(
+      `the schema cannot read events that this region stores:\n  ${unreadable.join('\n  ')}`,
     );
   for (const type of types.values()) {
     const now = describeType(type);
@@ -34,7 +34,7 @@ export async function declareTypes(client: ClientBase, types: EntityTypes): Prom
   }
 }
 
-/** The incompatible changes for which `declareTypes` would refuse these types. Changes nothing, so the region can run meanwhile. */
+/** The incompatible changes for which `declareTypes` would reject these types. Changes nothing, so the region can run meanwhile. */
 export async function checkTypes(url: string, types: EntityTypes): Promise<readonly string[]> {
   const client = new pg.Client({ connectionString: url, connectionTimeoutMillis: connectMillisMax });
   // The query fails too. Without a listener, the error would end the process.
@@ -83,7 +83,7 @@ export async function readTypes(client: ClientBase): Promise<readonly TypeDescri
   return rows.map(({ description }) => parseJson(description) as TypeDescription);
 }
 
-/** Reads the stored descriptions, which no other process can change until the transaction ends. For the mode, see `lockSchema`. */
+/** Reads the stored descriptions, which no other process can change until the transaction ends. For the mode, see `lockDatabaseSchema`. */
 async function lockTypes(client: ClientBase): Promise<ReadonlyMap<string, TypeDescription>> {
   await client.query('lock table atoll.known_type in share update exclusive mode');
   return new Map((await readTypes(client)).map((type) => [type.name, type]));
@@ -100,9 +100,9 @@ async function store(client: ClientBase, description: TypeDescription): Promise<
 
 /**
  * Whether the log has an event of the type, or one that changes the field. If not, it reads the whole log; this happens only
- * after an incompatible change of the declaration.
+ * after an incompatible change of the schema.
  *
- * Discarded and quarantined events do not count: no state depends on them, and the latter may wait for exactly this declaration.
+ * Discarded and quarantined events do not count: no state depends on them, and the latter may wait for exactly this schema.
  */
 async function isStored(client: ClientBase, type: string, field: string | undefined): Promise<boolean> {
   const { rows } = await client.query<{ found: boolean }>(
@@ -116,7 +116,7 @@ async function isStored(client: ClientBase, type: string, field: string | undefi
          and ($2::text is null or exists (
            select 1 from json_array_elements(convert_from(bytes, 'UTF8')::json -> 'changes') as change
            where change ->> 0 = $2))
-     ) or ($2::text is null and exists (select from atoll.base where entity_type = $1)) as found`,
+     ) or ($2::text is null and exists (select from atoll.base_snapshot where entity_type = $1)) as found`,
     [type, field ?? null],
   );
   return rows[0]?.found === true;

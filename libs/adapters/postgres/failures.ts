@@ -2,35 +2,35 @@ import pg from 'pg';
 import { InvariantViolation } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import {
-  CommitRefused,
+  CommitRejected,
   CommitTimedOut,
   CommitUnknown,
   LogUnavailable,
-  ReadRefused,
+  ReadRejected,
 } from '@atoll/engine/ports/event-log.js';
 
 /**
  * The database is not the one of the configuration, or not the one with which the process started. A restart does not
  * help; an operator has to correct it.
  */
-export class DatabaseRefused extends Error {
-  override readonly name = 'DatabaseRefused';
+export class DatabaseRejected extends Error {
+  override readonly name = 'DatabaseRejected';
 }
 
 /** SQLSTATE classes of errors in the given rows: cardinality, data, constraints, program limits. */
 const classesOfBadRows: ReadonlySet<string> = new Set(['21', '22', '23', '54']);
 
 /**
- * The outcome of a statement that failed after it was sent: `refused` for its rows, `failed` for another reason, or
+ * The outcome of a statement that failed after it was sent: `rejected` for its rows, `failed` for another reason, or
  * `unknown`, when it may have committed.
  *
  * Only severity ERROR from the server proves that nothing was written. With FATAL, the backend may have stopped between
  * the commit and its response. A lost connection or a timeout on this side proves nothing, nor does a pooler that reports
  * its own lost connection. The severity is in the language of the server, so the SQLSTATE decides wherever it can.
  */
-export function failureOf(error: unknown): 'refused' | 'failed' | 'unknown' {
+export function failureOf(error: unknown): 'rejected' | 'failed' | 'unknown' {
   if (!(error instanceof pg.DatabaseError) || classOf(error) === connectionException) return 'unknown';
-  if (classesOfBadRows.has(classOf(error))) return 'refused';
+  if (classesOfBadRows.has(classOf(error))) return 'rejected';
   return error.severity === 'ERROR' || error.code === queryCanceled ? 'failed' : 'unknown';
 }
 
@@ -59,8 +59,8 @@ export function commitError(error: unknown): Error {
   if (error instanceof LogUnavailable || isProgrammerError(error)) return error;
   const cause = { cause: error };
   switch (failureOf(error)) {
-    case 'refused':
-      return new CommitRefused(`Postgres rejected the batch: ${messageOf(error)}`, cause);
+    case 'rejected':
+      return new CommitRejected(`Postgres rejected the batch: ${messageOf(error)}`, cause);
     case 'failed': {
       const Failure = sqlStateOf(error) === queryCanceled ? CommitTimedOut : LogUnavailable;
       return new Failure(`Postgres could not run the batch, nothing was written: ${messageOf(error)}`, cause);
@@ -80,12 +80,12 @@ const classesOfUnreadableRows: ReadonlySet<string> = new Set([...classesOfBadRow
 export function readError(error: unknown): Error {
   const isOfRows = error instanceof pg.DatabaseError && classesOfUnreadableRows.has(classOf(error));
   if (!isOfRows || error.severity === 'FATAL') return unavailable(error);
-  return new ReadRefused(`Postgres could not read one of the rows: ${messageOf(error)}`, { cause: error });
+  return new ReadRejected(`Postgres could not read one of the rows: ${messageOf(error)}`, { cause: error });
 }
 
 /** The error of the port for all other calls. */
 export function unavailable(error: unknown): Error {
-  if (error instanceof LogUnavailable || error instanceof DatabaseRefused || error instanceof OperatingError)
+  if (error instanceof LogUnavailable || error instanceof DatabaseRejected || error instanceof OperatingError)
     return error;
   if (isProgrammerError(error)) return error;
   return new LogUnavailable(`Postgres is not available: ${messageOf(error)}`, { cause: error });

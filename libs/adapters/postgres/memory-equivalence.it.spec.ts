@@ -2,7 +2,12 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
-import { CommitRefused, type EventLog, type Fence, type ShardCommit } from '@atoll/engine/ports/event-log.js';
+import {
+  CommitRejected,
+  type EventLog,
+  type Fence,
+  type ShardCommit,
+} from '@atoll/engine/ports/event-log.js';
 import {
   cart,
   conflictRow,
@@ -178,7 +183,7 @@ const commit: fc.Arbitrary<Step> = fc
     try {
       return await log.commit(distinct);
     } catch (error) {
-      if (error instanceof CommitRefused) return 'refused';
+      if (error instanceof CommitRejected) return 'rejected';
       throw error;
     }
   });
@@ -242,7 +247,7 @@ async function everything(log: EventLog): Promise<unknown> {
 test('Postgres and the in-memory event log return the same results', async () => {
   const { url, sql } = database;
   let committed = 0;
-  let refused = 0;
+  let rejected = 0;
   const steps = fc.array(
     fc.oneof(
       { weight: 6, arbitrary: commit },
@@ -268,7 +273,7 @@ test('Postgres and the in-memory event log return the same results', async () =>
         for (let of = 0; of < shards; of += 1) fences.set(of, (await memory.loadShard(of)).fence);
         const [answer, expected] = [await step(real, fences), await step(memory, fences)];
         expect(answer).toEqual(expected);
-        if (answer === 'refused') refused += 1;
+        if (answer === 'rejected') rejected += 1;
         else committed += 1;
       }
       expect(await everything(real)).toEqual(await everything(memory));
@@ -279,5 +284,5 @@ test('Postgres and the in-memory event log return the same results', async () =>
   });
   // A run takes a fraction of a second, so shrinking would exceed the time limit. The seed reproduces the failure.
   await fc.assert(property, { numRuns: runs, endOnFailure: true });
-  expect(Math.min(committed, refused)).toBeGreaterThan(0);
+  expect(Math.min(committed, rejected)).toBeGreaterThan(0);
 });

@@ -170,8 +170,8 @@ describe('a backend that terminates', () => {
     await sql.query(
       `select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'atoll'`,
     );
-    const refused = expect.poll(() => log.commit([part(fence)]).catch((error: unknown) => error), patient);
-    await refused.toMatchObject({ name: 'LogUnavailable', message: expect.stringContaining('eu~another') });
+    const rejected = expect.poll(() => log.commit([part(fence)]).catch((error: unknown) => error), patient);
+    await rejected.toMatchObject({ name: 'LogUnavailable', message: expect.stringContaining('eu~another') });
   });
 
   test('during a commit leaves its outcome unknown until the owner epoch is raised', async () => {
@@ -263,7 +263,7 @@ describe('a server that was promoted', () => {
     ]);
   });
 
-  test('was refused as long as it was a standby', async () => {
+  test('was rejected as long as it was a standby', async () => {
     const running = await open({ standby: 'synchronous', acquireMillisMax: 0 });
     const { rows } = await sql.query<{ data_directory: string }>('show data_directory');
     writeFileSync(join(rows[0]?.data_directory ?? '', 'standby.signal'), '');
@@ -272,7 +272,7 @@ describe('a server that was promoted', () => {
     sql = await administer();
     try {
       const remedy = expect.stringMatching(/is a standby.*lead to the primary/) as unknown;
-      await expect(open()).rejects.toMatchObject({ name: 'DatabaseRefused', message: remedy });
+      await expect(open()).rejects.toMatchObject({ name: 'DatabaseRejected', message: remedy });
       await expect(running.database.read()).rejects.toMatchObject({
         name: 'LogUnavailable',
         message: remedy,

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import type { ClientBase } from 'pg';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
+import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import { LogUnavailable, type EventLog, type RegionIdentity } from '@atoll/engine/ports/event-log.js';
 import type { RegionDatabase } from '@atoll/engine/ports/region-database.js';
@@ -12,14 +12,14 @@ import { actorsOf } from './commit/table-writes.js';
 import * as checkpoints from './checkpoints.js';
 import * as conflictReads from './conflict-reads.js';
 import { ConnectionFailed, Connections } from './connections.js';
-import { PostgresCopySource } from './copy/postgres-copy-source.js';
-import { PostgresCopyTarget } from './copy/postgres-copy-target.js';
+import { PostgresBootstrapSource } from './bootstrap/postgres-bootstrap-source.js';
+import { PostgresBootstrapTarget } from './bootstrap/postgres-bootstrap-target.js';
 import { declareTypes, learnTypes, readTypes } from './declared-types.js';
 import * as entityReads from './entity-reads.js';
 import * as eventReads from './event-reads.js';
 import {
   commitError,
-  DatabaseRefused,
+  DatabaseRejected,
   insufficientPrivilege,
   messageOf,
   readError,
@@ -41,12 +41,12 @@ import {
   type DatabaseNeeds,
   type DatabaseProblem,
 } from './requirements/check-database.js';
-import { seeRights } from './requirements/connection-failures.js';
+import { seePrivileges } from './requirements/connection-failures.js';
 import { ServerCheck } from './requirements/server-check.js';
 import { readServerIdentity } from './requirements/server-identity.js';
-import * as deletions from './retention/deletions.js';
+import * as compaction from './retention/compaction.js';
 import * as erasures from './retention/erasures.js';
-import * as marks from './retention/marks.js';
+import * as watermarks from './retention/watermarks.js';
 import * as shardReads from './shard-reads.js';
 import { measureStorage, type Storage } from './sizes/measure-storage.js';
 import * as repairs from './verification/repairs.js';
@@ -58,7 +58,7 @@ export interface PostgresEventLogOptions {
   /** `postgres://user:password@host:port/database` */
   readonly url: string;
   /** Stored when the database is created, like the region. */
-  readonly system?: string;
+  readonly deployment?: string;
   readonly region: string;
   /** Stored when the database is created. Later, another number is rejected. */
   readonly shards: number;
@@ -74,16 +74,16 @@ export interface PostgresEventLogOptions {
   readonly responseGraceMillis?: number;
   /** How long a call waits for a connection, with all retries, before it throws `LogUnavailable`. */
   readonly acquireMillisMax?: number;
-  /** Default: `none`, a promoted standby is refused. */
+  /** Default: `none`, a promoted standby is rejected. */
   readonly standby?: Standby;
-  /** The database may be a copy of that of this region: `us`, or `production/us` in another system. It then becomes the database of `region`. */
-  readonly copyOf?: string | undefined;
-  /** Called when a new connection leads to another database than the first one. It is refused. */
+  /** The database may be a clone of the database of this region: `us`, or `production/us` in another deployment. It then becomes the database of `region`. */
+  readonly cloneOf?: string | undefined;
+  /** Called when a new connection leads to another database than the first one. It is rejected. */
   readonly onOtherDatabase?: () => void;
 }
 
 export const defaults = {
-  system: defaultSystem,
+  deployment: defaultDeployment,
   applicationName: 'atoll',
   commitConnections: 2,
   briefConnections: 3,
@@ -96,9 +96,9 @@ export const defaults = {
 };
 
 /**
- * Connects, migrates the schema, and reads or creates the identity of the region.
+ * Connects, migrates the database schema, and reads or creates the identity of the region.
  *
- * @throws DatabaseRefused when the database belongs to another system or region, has another number of shards, has a newer schema, holds events that `types` cannot read, refuses the login, or fails `checkDatabase`
+ * @throws DatabaseRejected when the database belongs to another deployment or region, has another number of shards, has a newer database schema, holds events that `types` cannot read, rejects the login, or fails `checkDatabase`
  * @throws LogUnavailable when the database cannot be reached; retry later
  */
 export async function openPostgresEventLog(options: PostgresEventLogOptions): Promise<PostgresEventLog> {
@@ -132,7 +132,7 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
         await requireSameDatabase(client, expected);
         await serverCheck.noteConnection(client);
       } catch (error) {
-        if (error instanceof DatabaseRefused) settings.onOtherDatabase();
+        if (error instanceof DatabaseRejected) settings.onOtherDatabase();
         throw error;
       }
     };
@@ -144,19 +144,19 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
       fresh.requireCheck(check);
       return fresh;
     };
-    const copy = new PostgresCopyTarget(identity, (action) =>
-      inOwnConnection(connect(copyMillisMax), action),
+    const bootstrap = new PostgresBootstrapTarget(identity, (action) =>
+      inOwnConnection(connect(bootstrapMillisMax), action),
     );
     const database = new PostgresRegionDatabase(
       identity,
       (action) => inOwnConnection(connect(), action),
-      copy,
+      bootstrap,
     );
     return new PostgresEventLog(identity, pools, {
       actors,
       serverCheck,
       database,
-      copySource: new PostgresCopySource(identity, pools.reads, connect),
+      bootstrapSource: new PostgresBootstrapSource(identity, pools.reads, connect),
       findProblems: () => findProblems(settings, needs),
     });
   } catch (thrown) {
@@ -167,8 +167,8 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
   }
 }
 
-/** One statement of a copy can delete the events of days. */
-const copyMillisMax = 600_000;
+/** One statement of a bootstrap can delete the events of days. */
+const bootstrapMillisMax = 600_000;
 
 function inOwnConnection<T>(own: Connections, action: (client: ClientBase) => Promise<T>): Promise<T> {
   return mapErrors(own.transaction(action).finally(() => own.close()));
@@ -180,21 +180,21 @@ export function needsOf(settings: typeof defaults): DatabaseNeeds {
   return { standby, connections: commitConnections + briefConnections + readConnections + 1 };
 }
 
-/** @throws DatabaseRefused; LogUnavailable if all errors may pass */
+/** @throws DatabaseRejected; LogUnavailable if all errors may pass */
 function requireNoError(problems: readonly DatabaseProblem[]): void {
   const errors = problems.filter(({ severity }) => severity === 'error');
   if (errors.length === 0) return;
-  const Failure = errors.every(({ mayPass }) => mayPass) ? LogUnavailable : DatabaseRefused;
+  const Failure = errors.every(({ mayPass }) => mayPass) ? LogUnavailable : DatabaseRejected;
   throw new Failure(errors.map(({ problem, remedy }) => `${problem}; ${remedy}`).join('\n'));
 }
 
-/** `DatabaseRefused` for an error that another attempt would repeat. */
+/** `DatabaseRejected` for an error that another attempt would repeat. */
 function startError(error: unknown): Error {
   if (error instanceof ConnectionFailed && error.advice.isLasting)
-    return new DatabaseRefused(error.message, { cause: error });
+    return new DatabaseRejected(error.message, { cause: error });
   if (sqlStateOf(error) !== insufficientPrivilege) return unavailable(error);
-  return new DatabaseRefused(
-    `the Postgres role of this region lacks a right: ${messageOf(error)}; ${seeRights}`,
+  return new DatabaseRejected(
+    `the Postgres role of this region is missing a privilege: ${messageOf(error)}; ${seePrivileges}`,
     { cause: error },
   );
 }
@@ -216,10 +216,10 @@ export class PostgresEventLog implements EventLog {
   readonly identity: RegionIdentity;
   private readonly pools: Pools;
   readonly database: RegionDatabase;
-  readonly copySource: PostgresCopySource;
+  readonly bootstrapSource: PostgresBootstrapSource;
   private readonly actors: Actors;
   private readonly serverCheck: ServerCheck;
-  /** Repeats the checks of the start: settings, rights and passwords can change while a process runs. @throws LogUnavailable */
+  /** Repeats the checks of the start: settings, privileges and passwords can change while a process runs. @throws LogUnavailable */
   readonly findProblems: () => Promise<readonly DeploymentProblem[]>;
 
   constructor(
@@ -229,11 +229,11 @@ export class PostgresEventLog implements EventLog {
       actors,
       serverCheck,
       database,
-      copySource,
+      bootstrapSource,
       findProblems,
     }: { readonly actors: Actors; readonly serverCheck: ServerCheck } & Pick<
       PostgresEventLog,
-      'database' | 'copySource' | 'findProblems'
+      'database' | 'bootstrapSource' | 'findProblems'
     >,
   ) {
     this.identity = identity;
@@ -241,17 +241,17 @@ export class PostgresEventLog implements EventLog {
     this.actors = actors;
     this.serverCheck = serverCheck;
     this.database = database;
-    this.copySource = copySource;
+    this.bootstrapSource = bootstrapSource;
     this.findProblems = findProblems;
   }
 
   /** Waits for the calls in progress, then closes all connections. */
   async close(): Promise<void> {
-    await this.copySource.close();
+    await this.bootstrapSource.close();
     await closeAll(this.pools);
   }
 
-  /** Creates the read-only SQL view of each entity type, and the function `ids`, in schema `atoll_data`. */
+  /** Creates the read-only SQL view of each entity type, and the function `ids`, in the Postgres schema `atoll_data`. */
   async createTypeViews(types: readonly ViewedType[], isSettled = true): Promise<TypeViews> {
     return mapErrors(createTypeViews(this.pools.reads, types, isSettled));
   }
@@ -376,21 +376,24 @@ export class PostgresEventLog implements EventLog {
 
   // Retention
 
-  readonly bases: EventLog['bases'] = (...args) => mapErrors(deletions.bases(this.pools.reads, ...args));
-  readonly deleteEvents: EventLog['deleteEvents'] = (...args) =>
-    mapErrors(deletions.deleteEvents(this.pools.reads, ...args));
+  readonly baseSnapshots: EventLog['baseSnapshots'] = (...args) =>
+    mapErrors(compaction.baseSnapshots(this.pools.reads, ...args));
+  readonly compactEvents: EventLog['compactEvents'] = (...args) =>
+    mapErrors(compaction.compactEvents(this.pools.reads, ...args));
   readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) =>
-    mapErrors(deletions.deleteDiscarded(this.pools.reads, ...args));
-  readonly lastDeleted: EventLog['lastDeleted'] = (...args) =>
-    mapErrors(deletions.lastDeleted(this.pools.reads, ...args));
-  readonly marks: EventLog['marks'] = (...args) => mapErrors(marks.marks(this.pools.reads, ...args));
-  readonly addMark: EventLog['addMark'] = (...args) => mapErrors(marks.addMark(this.pools.reads, ...args));
+    mapErrors(compaction.deleteDiscarded(this.pools.reads, ...args));
+  readonly lastCompacted: EventLog['lastCompacted'] = (...args) =>
+    mapErrors(compaction.lastCompacted(this.pools.reads, ...args));
+  readonly watermarks: EventLog['watermarks'] = (...args) =>
+    mapErrors(watermarks.watermarks(this.pools.reads, ...args));
+  readonly addWatermark: EventLog['addWatermark'] = (...args) =>
+    mapErrors(watermarks.addWatermark(this.pools.reads, ...args));
   readonly entitiesIn: EventLog['entitiesIn'] = (...args) =>
-    mapErrors(marks.entitiesIn(this.pools.reads, ...args));
+    mapErrors(watermarks.entitiesIn(this.pools.reads, ...args));
   readonly retentionProgress: EventLog['retentionProgress'] = (...args) =>
-    mapErrors(marks.retentionProgress(this.pools.reads, ...args));
+    mapErrors(watermarks.retentionProgress(this.pools.reads, ...args));
   readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) =>
-    mapErrors(marks.saveRetentionProgress(this.pools.reads, ...args));
+    mapErrors(watermarks.saveRetentionProgress(this.pools.reads, ...args));
 
   // Erasures
 

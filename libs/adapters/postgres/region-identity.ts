@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import pg, { type ClientBase } from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { Actor } from '@atoll/core/clocks/dot.js';
-import { firstActors, type Succession } from '@atoll/core/lifecycle/shard-actors.js';
+import { firstActors, type ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
 import type { RegionIdentity } from '@atoll/engine/ports/event-log.js';
-import type { CopyTarget, DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
-import { DatabaseRefused } from './failures.js';
+import type { BootstrapTarget, DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import { DatabaseRejected } from './failures.js';
 import {
   isPromoted,
   isSameServer,
@@ -21,11 +21,11 @@ import { writeActors } from './shard-actors.js';
 export type Standby = 'none' | 'synchronous';
 
 export interface RegionOptions {
-  readonly system: string;
+  readonly deployment: string;
   readonly region: string;
   readonly shards: number;
   readonly standby: Standby;
-  readonly copyOf?: string | undefined;
+  readonly cloneOf?: string | undefined;
 }
 
 const shardsMax = 4_096;
@@ -36,17 +36,17 @@ const ownOid = '(select oid from pg_database where datname = current_database())
  * Reads the identity of the region from the database, or creates it in a new one. Call it in the transaction that
  * migrates.
  *
- * A database that was restored, copied or promoted may lack events that other regions have received (INV-8). The region then
+ * A database that was restored, cloned or promoted may be missing events that other regions have received (INV-8). The region then
  * needs a new actor: the reason is stored, see `DatabaseState.loss`.
  *
- * @throws DatabaseRefused when the database belongs to another system or region, and is no copy, or has another number of shards
+ * @throws DatabaseRejected when the database belongs to another deployment or region, and is not a clone, or has another number of shards
  */
 export async function openRegion(client: ClientBase, options: RegionOptions): Promise<RegionIdentity> {
   const server = await readServerIdentity(client);
   await client.query('select from atoll.region_identity for update');
   const found = await findRegion(client, options, server);
   if (found.kind === 'empty') return createRegion(client, options, server);
-  if (found.kind === 'copy') return takeOverCopy(client, options, server);
+  if (found.kind === 'clone') return takeOverDatabase(client, options, server);
   if (found.isInStandby)
     await client.query('update atoll.region_identity set timeline = $1', [server.timeline]);
   if (found.loss !== undefined) await storeLoss(client, found.loss);
@@ -68,7 +68,7 @@ export async function openRegion(client: ClientBase, options: RegionOptions): Pr
 /** What a database is for a region. */
 type FoundRegion =
   | { readonly kind: 'empty' }
-  | { readonly kind: 'copy' }
+  | { readonly kind: 'clone' }
   /** `isInStandby`: the region continues in a synchronous standby that was promoted. `loss`: see `DatabaseState`. */
   | {
       readonly kind: 'own';
@@ -77,14 +77,14 @@ type FoundRegion =
       readonly loss: string | undefined;
     };
 
-/** Changes nothing. @throws DatabaseRefused as `openRegion` does */
+/** Changes nothing. @throws DatabaseRejected as `openRegion` does */
 export async function findRegion(
   client: ClientBase,
   options: RegionOptions,
   server: ServerIdentity,
 ): Promise<FoundRegion> {
   const { rows } = await client.query<{
-    system: string;
+    deployment: string;
     region: string;
     actor: string;
     shards: number;
@@ -92,61 +92,61 @@ export async function findRegion(
     timeline: number;
     is_same_database: boolean;
     loss: string | null;
-  }>(`select system, region, actor, shards, system_identifier::text, timeline, loss,
+  }>(`select deployment, region, actor, shards, system_identifier::text, timeline, loss,
         coalesce(database_oid = ${ownOid}, true) as is_same_database
       from atoll.region_identity`);
   const found = rows[0];
   if (found === undefined) return { kind: 'empty' };
 
-  const { system, region, actor, shards } = found;
-  const isOwn = system === options.system && region === options.region;
-  if (!isOwn) requireNamedCopy(found, options);
+  const { deployment, region, actor, shards } = found;
+  const isOwn = deployment === options.deployment && region === options.region;
+  if (!isOwn) requireNamedClone(found, options);
   if (shards !== options.shards) {
-    throw new DatabaseRefused(
+    throw new DatabaseRejected(
       `region '${region}' was created with ${shards} shards, but the configuration says ${options.shards}: the number cannot change`,
     );
   }
   if (!isOwn) {
-    await requireUnusedCopy(client, options);
-    return { kind: 'copy' };
+    await requireUnusedClone(client, options);
+    return { kind: 'clone' };
   }
   const recorded = { systemIdentifier: found.system_identifier, timeline: found.timeline };
   const isInStandby = isPromoted(recorded, server) && options.standby === 'synchronous';
   const isSame = isInStandby || (isSameServer(recorded, server) && found.is_same_database);
   const loss = found.loss ?? (isSame ? undefined : describeLoss(recorded, server));
-  return { kind: 'own', identity: { system, region, actor, shards }, isInStandby, loss };
+  return { kind: 'own', identity: { deployment, region, actor, shards }, isInStandby, loss };
 }
 
-/** @throws DatabaseRefused if processes of the other region use the database */
-async function requireUnusedCopy(client: ClientBase, { copyOf }: RegionOptions): Promise<void> {
+/** @throws DatabaseRejected if processes of the other region use the database */
+async function requireUnusedClone(client: ClientBase, { cloneOf }: RegionOptions): Promise<void> {
   const { rows } = await client.query<{ is_used: boolean; is_original: boolean }>(
     `select exists (select from atoll.shard_owner where lease_until > clock_timestamp()) as is_used,
        database_oid = ${ownOid} and server_started_at = pg_postmaster_start_time() as is_original
      from atoll.region_identity`,
   );
   if (rows[0]?.is_original === true)
-    throw new DatabaseRefused(
-      `this is the database of region '${copyOf}' itself, and no copy: check ATOLL_POSTGRES_URL`,
+    throw new DatabaseRejected(
+      `this is the database of region '${cloneOf}' itself, not a clone: check ATOLL_POSTGRES_URL`,
     );
   if (rows[0]?.is_used !== false)
-    throw new DatabaseRefused(
-      `processes of region '${copyOf}' have just used this database. If it is a copy, start again in a minute; else check ATOLL_POSTGRES_URL`,
+    throw new DatabaseRejected(
+      `processes of region '${cloneOf}' have just used this database. If it is a clone, start again in a minute; else check ATOLL_POSTGRES_URL`,
     );
 }
 
-/** @throws DatabaseRefused unless `copyOf` names the owner of the database */
-function requireNamedCopy(
-  { system, region }: Pick<RegionIdentity, 'system' | 'region'>,
+/** @throws DatabaseRejected unless `cloneOf` names the owner of the database */
+function requireNamedClone(
+  { deployment, region }: Pick<RegionIdentity, 'deployment' | 'region'>,
   options: RegionOptions,
 ): void {
-  if (options.copyOf === `${system}/${region}`) return;
-  if (system !== options.system)
-    throw new DatabaseRefused(
-      `the database belongs to system '${system}', but ATOLL_SYSTEM is '${options.system}'. Check ATOLL_POSTGRES_URL. If it is a copy for '${options.system}', set ATOLL_COPY_OF=${system}/${region}`,
+  if (options.cloneOf === `${deployment}/${region}`) return;
+  if (deployment !== options.deployment)
+    throw new DatabaseRejected(
+      `the database belongs to deployment '${deployment}', but ATOLL_DEPLOYMENT is '${options.deployment}'. Check ATOLL_POSTGRES_URL. If it is a clone for '${options.deployment}', set ATOLL_CLONE_OF=${deployment}/${region}`,
     );
-  if (options.copyOf !== region)
-    throw new DatabaseRefused(
-      `the database belongs to region '${region}', but the configuration says '${options.region}'. If it is a copy for '${options.region}', set ATOLL_COPY_OF=${region}`,
+  if (options.cloneOf !== region)
+    throw new DatabaseRejected(
+      `the database belongs to region '${region}', but the configuration says '${options.region}'. If it is a clone for '${options.region}', set ATOLL_CLONE_OF=${region}`,
     );
 }
 
@@ -159,30 +159,30 @@ async function createRegion(
     Number.isInteger(options.shards) && options.shards >= 1 && options.shards <= shardsMax,
     `a region has between 1 and ${shardsMax} shards`,
   );
-  const { system, region, shards } = options;
+  const { deployment, region, shards } = options;
   const actor = newActor(region);
   await client.query(
     `insert into atoll.region_identity
-       (region, actor, shards, system_identifier, timeline, server_started_at, database_oid, system)
+       (region, actor, shards, system_identifier, timeline, server_started_at, database_oid, deployment)
      values ($1, $2, $3, $4, $5, pg_postmaster_start_time(), ${ownOid}, $6)`,
-    [region, actor, shards, server.systemIdentifier, server.timeline, system],
+    [region, actor, shards, server.systemIdentifier, server.timeline, deployment],
   );
   await client.query(
     'insert into atoll.shard_owner (shard, actors) select generate_series(0, $1::int - 1), $2::json',
     [shards, writeActors({ ...firstActors, isJoined: false })],
   );
   await client.query('insert into atoll.actor (name) values ($1)', [actor]);
-  return { system, region, actor, shards };
+  return { deployment, region, actor, shards };
 }
 
 /**
- * Makes the copy of a database of another region or system that of this region. It is as new as an empty one, and has most events already.
+ * Gives this region a database that was cloned or bootstrapped from another region or deployment. It is as new as an empty one, and has most events already.
  *
- * @param replaces see `CopyTarget.finish`
+ * @param replaces see `BootstrapTarget.finish`
  */
-export async function takeOverCopy(
+export async function takeOverDatabase(
   client: ClientBase,
-  { system, region, shards }: Omit<RegionIdentity, 'actor'>,
+  { deployment, region, shards }: Omit<RegionIdentity, 'actor'>,
   server: ServerIdentity,
   replaces?: readonly Actor[],
 ): Promise<RegionIdentity> {
@@ -190,26 +190,26 @@ export async function takeOverCopy(
   await client.query(
     `update atoll.region_identity set region = $1, actor = $2, system_identifier = $3, timeline = $4,
        is_confirmed = $6, renewals = 0, server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid},
-       loss = null, system = $5`,
-    [region, actor, server.systemIdentifier, server.timeline, system, replaces !== undefined],
+       loss = null, deployment = $5`,
+    [region, actor, server.systemIdentifier, server.timeline, deployment, replaces !== undefined],
   );
   await joinAgain(client, actor, replaces ? { [region]: { actor, replaces, signature: '' } } : {});
-  return { system, region, actor, shards };
+  return { deployment, region, actor, shards };
 }
 
 /** The database has another actor, which has to join in all shards. */
 async function joinAgain(
   client: ClientBase,
   actor: Actor,
-  successions: Readonly<Record<string, Succession>>,
+  replacementRecords: Readonly<Record<string, ReplacementRecord>>,
 ): Promise<void> {
   await client.query(
     `update atoll.shard_owner set owner = '', owner_address = '', owner_epoch = owner_epoch + 1,
        lease_until = '-infinity', last_seq = 0,
-       actors = json_build_object('isJoined', false, 'successions',
-         coalesce(actors -> 'successions', '{}')::jsonb || $1::jsonb,
+       actors = json_build_object('isJoined', false, 'replacementRecords',
+         coalesce(actors -> 'replacementRecords', '{}')::jsonb || $1::jsonb,
          'removed', coalesce(actors -> 'removed', '{}'), 'lastSeqs', coalesce(actors -> 'lastSeqs', '{}'))`,
-    [JSON.stringify(successions)],
+    [JSON.stringify(replacementRecords)],
   );
   await client.query('insert into atoll.actor (name) values ($1)', [actor]);
   await client.query(
@@ -229,7 +229,7 @@ function describeLoss(recorded: ServerIdentity, server: ServerIdentity): string 
       'the Postgres server was promoted from a standby, or restored to a point in time, so the last events may be missing. ' +
       'If the old server confirmed each commit only after this standby had it, set ATOLL_STANDBY=synchronous before the next failover'
     );
-  return 'the database was restored from a backup, or is a copy, so events may be missing';
+  return 'the database was restored from a backup, or is a clone, so events may be missing';
 }
 
 /** The database that a process started with. */
@@ -244,7 +244,7 @@ export interface ExpectedDatabase {
  * Rejects a connection to another database than at the start of the process (PROTOCOL §9). After the first connection to a
  * promoted standby, the old server is another database.
  *
- * @throws DatabaseRefused
+ * @throws DatabaseRejected
  */
 export async function requireSameDatabase(client: ClientBase, expected: ExpectedDatabase): Promise<void> {
   const server = await readServerIdentity(client);
@@ -253,7 +253,7 @@ export async function requireSameDatabase(client: ClientBase, expected: Expected
     if (expected.standby === 'synchronous' && isPromoted(expected.server, server)) expected.server = server;
     if (isSameServer(expected.server, server)) return;
   }
-  throw new DatabaseRefused(
+  throw new DatabaseRejected(
     `INV-8: the connection leads to another database (${difference(expected.server, server)}; actor ${expected.actor}, now ${actor})`,
   );
 }
@@ -292,7 +292,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
     private readonly identity: RegionIdentity,
     /** Runs a transaction, each in a new connection. */
     private readonly connect: <T>(action: (client: ClientBase) => Promise<T>) => Promise<T>,
-    readonly copy: CopyTarget,
+    readonly bootstrap: BootstrapTarget,
   ) {}
 
   read(): Promise<DatabaseState> {
@@ -304,8 +304,8 @@ export class PostgresRegionDatabase implements RegionDatabase {
         is_server_checked: boolean;
         renewals: string;
         loss: string | null;
-        is_copying: boolean;
-      }>(`select actor, is_confirmed, exists (select from atoll.copy_progress) as is_copying,
+        is_bootstrapping: boolean;
+      }>(`select actor, is_confirmed, exists (select from atoll.bootstrap_progress) as is_bootstrapping,
             pg_postmaster_start_time()::text as server_start,
             server_started_at = pg_postmaster_start_time() as is_server_checked, renewals, loss
           from atoll.region_identity`);
@@ -318,7 +318,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
         isServerChecked: row.is_server_checked,
         renewals: Number(row.renewals),
         loss: row.loss ?? undefined,
-        isCopying: row.is_copying,
+        isBootstrapping: row.is_bootstrapping,
       };
     });
   }
@@ -357,7 +357,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
         'select from atoll.region_identity where actor = $1 for update',
         [before],
       );
-      if (rowCount === 0 || (await client.query('select from atoll.copy_progress')).rowCount === 1)
+      if (rowCount === 0 || (await client.query('select from atoll.bootstrap_progress')).rowCount === 1)
         return false;
       const actor = newActor(region);
       const server = await readServerIdentity(client);

@@ -2,12 +2,12 @@ import {
   firstActors,
   type Removal,
   type ShardActors,
-  type Succession,
+  type ReplacementRecord,
 } from '@atoll/core/lifecycle/shard-actors.js';
 
 interface StoredActors {
   readonly isJoined: boolean;
-  readonly successions: Readonly<Record<string, Succession>>;
+  readonly replacementRecords: Readonly<Record<string, ReplacementRecord>>;
   readonly removed?: Readonly<Record<string, Removal>>;
   readonly lastSeqs?: Readonly<Record<string, number>>;
 }
@@ -15,19 +15,19 @@ interface StoredActors {
 /** The column `actors` of a shard, as `pg` returns it. */
 export function readActors(json: unknown): ShardActors {
   if (json === null) return firstActors;
-  const { isJoined, successions, removed = {}, lastSeqs = {} } = json as StoredActors;
+  const { isJoined, replacementRecords, removed = {}, lastSeqs = {} } = json as StoredActors;
   return {
     isJoined,
-    successions: new Map(Object.entries(successions)),
+    replacementRecords: new Map(Object.entries(replacementRecords)),
     removed: new Map(Object.entries(removed)),
     lastSeqs: new Map(Object.entries(lastSeqs)),
   };
 }
 
-export function writeActors({ isJoined, successions, removed, lastSeqs }: ShardActors): string {
+export function writeActors({ isJoined, replacementRecords, removed, lastSeqs }: ShardActors): string {
   const stored: StoredActors = {
     isJoined,
-    successions: Object.fromEntries(successions),
+    replacementRecords: Object.fromEntries(replacementRecords),
     removed: Object.fromEntries(removed),
     lastSeqs: Object.fromEntries(lastSeqs),
   };

@@ -25,7 +25,7 @@ export function literal(text: string): string {
   return `E'${text.replaceAll('\\', '\\\\').replaceAll("'", "''")}'`;
 }
 
-/** A `jsonb`. A cast is faster than `parse_value`, but refuses some escapes. */
+/** A `jsonb`. A cast is faster than `parse_value`, but rejects some escapes. */
 export function jsonLiteral(json: Json): string {
   const text = canonicalText(json);
   return text.includes('\\u')

@@ -65,8 +65,8 @@ describe('the MAC of a session token', () => {
     expect([eu.sign(text), eu.sign(text)]).toEqual([expected, expected]);
   });
 
-  it('is rejected in another system with the same keys', () => {
-    const staging = createTokenAuth({ system: 'staging', region: 'eu', keys });
+  it('is rejected in another deployment with the same keys', () => {
+    const staging = createTokenAuth({ deployment: 'staging', region: 'eu', keys });
     expect(us.verify('eu', text, staging.sign(text))).toBe(false);
   });
 
@@ -87,7 +87,7 @@ describe('the MAC of a session token', () => {
     }
   });
 
-  it('is right for each of more texts than are kept', () => {
+  it('is correct for each of more texts than are kept', () => {
     const texts = Array.from({ length: 2_500 }, (_, index) => `text ${index}`);
     const macs = texts.map((one) => eu.sign(one));
     expect(new Set(macs).size).toBe(texts.length);

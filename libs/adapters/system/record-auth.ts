@@ -8,7 +8,7 @@ import {
   verify,
   type KeyObject,
 } from 'node:crypto';
-import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
+import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import type { RecordAuth, TokenAuth } from '@atoll/engine/ports/record-auth.js';
 
 export interface RecordAuthConfig {
@@ -60,13 +60,13 @@ function ed25519(key: KeyObject): KeyObject {
  */
 type PeerKeys = ReadonlyMap<string, readonly Uint8Array[]>;
 
-/** Derives a key of 32 bytes that is useless in a system with another name (PROTOCOL §15). */
-export function keyForSystem(secret: Uint8Array, system: string): Uint8Array {
-  return createHmac('sha256', secret).update(`atoll system 1\n${system}`).digest();
+/** Derives a key of 32 bytes that is useless in a deployment with another name (PROTOCOL §15). */
+export function keyForDeployment(secret: Uint8Array, deployment: string): Uint8Array {
+  return createHmac('sha256', secret).update(`atoll system 1\n${deployment}`).digest();
 }
 
 export interface TokenAuthConfig {
-  readonly system?: string;
+  readonly deployment?: string;
   /** The region of this process. */
   readonly region: string;
   readonly keys: PeerKeys;
@@ -95,7 +95,7 @@ export function createTokenAuth(config: TokenAuthConfig): TokenAuth {
       throw new Error(`the peer key of ${region} is shorter than ${keyBytesMin} bytes`);
     keys.set(
       region,
-      list.map((key) => createSecretKey(keyForSystem(key, config.system ?? defaultSystem))),
+      list.map((key) => createSecretKey(keyForDeployment(key, config.deployment ?? defaultDeployment))),
     );
   }
   const [own] = keys.get(config.region) ?? [];

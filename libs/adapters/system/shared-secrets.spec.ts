@@ -26,7 +26,7 @@ it('two regions compute the same secret, which a third one does not know', () =>
   }
 });
 
-it('another system with the same keys has other secrets', () => {
+it('another deployment with the same keys has other secrets', () => {
   const staging = sharedSecrets({ signingKey: keys.us.privateKey, publicKeys }, 'staging');
   expect(staging.get('eu')).not.toEqual(secretsOf('eu').get('us'));
 });

@@ -1,10 +1,10 @@
 import { createHash, createPrivateKey, createPublicKey, diffieHellman, type KeyObject } from 'node:crypto';
-import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
-import { keyForSystem, readPublicKey, readSigningKey, type RecordAuthConfig } from './record-auth.js';
+import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
+import { keyForDeployment, readPublicKey, readSigningKey, type RecordAuthConfig } from './record-auth.js';
 
 /**
  * Secrets that this region shares with each other region, one for each public key of that region. Both compute them from their
- * own signing key and the public key of the other (Diffie-Hellman), so no third region knows them. Another system with the same
+ * own signing key and the public key of the other (Diffie-Hellman), so no third region knows them. Another deployment with the same
  * keys has other secrets.
  *
  * X25519 needs keys in another form, so this converts the Ed25519 keys, as libsodium does. Using a key for both is safe:
@@ -12,11 +12,11 @@ import { keyForSystem, readPublicKey, readSigningKey, type RecordAuthConfig } fr
  */
 export function sharedSecrets(
   { signingKey, publicKeys }: RecordAuthConfig,
-  system = defaultSystem,
+  deployment = defaultDeployment,
 ): ReadonlyMap<string, readonly Uint8Array[]> {
   const privateKey = privateX25519(readSigningKey(signingKey));
   const secretWith = (key: Uint8Array): Uint8Array =>
-    keyForSystem(diffieHellman({ privateKey, publicKey: publicX25519(readPublicKey(key)) }), system);
+    keyForDeployment(diffieHellman({ privateKey, publicKey: publicX25519(readPublicKey(key)) }), deployment);
   return new Map([...publicKeys].map(([region, keys]) => [region, keys.map(secretWith)]));
 }
 

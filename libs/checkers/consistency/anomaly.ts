@@ -15,7 +15,7 @@ export type Rule =
   | 'quorum'
   | 'bounds'
   | 'linearizable'
-  /** Regions differ at the end, or lack an acknowledged write. */
+  /** Regions differ at the end, or are missing an acknowledged write. */
   | 'converged';
 
 /** One violation, with a text that names the operations. */

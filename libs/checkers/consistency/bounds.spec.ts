@@ -22,7 +22,7 @@ describe('a bounded counter', () => {
     spend(4);
     history.add(
       { kind: 'spend', input: 1, output: false },
-      { outcome: 'fail', error: 'insufficient_rights' },
+      { outcome: 'fail', error: 'insufficient_escrow' },
     );
     history.read('0');
     expect(check([finalLine('us', 0), finalLine('eu', { value: 0, escrowHere: 0 })])).toEqual([]);

@@ -52,7 +52,7 @@ describe('the end of a run', () => {
     ).toEqual([]);
   });
 
-  it('reports a value that differs and a write that a region lacks', () => {
+  it('reports a value that differs and a write that a region is missing', () => {
     const history = historyBuilder();
     history.write('one', { dot: 'us~1:0:2', seen });
     const finals = [finalLine('us', 'one', { seen }), finalLine('eu', null, { seen: { 'us~1': 1 } })];

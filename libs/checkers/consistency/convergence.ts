@@ -25,9 +25,12 @@ export function checkConvergence(
   for (const line of operations) {
     const dot = line.outcome === 'ok' ? dotOf(line) : undefined;
     if (dot === undefined) continue;
-    const lacking = byEntity.get(entityOf(line))?.find(({ seen }) => (seen[dot.actor] ?? 0) < dot.seq);
-    if (lacking !== undefined)
-      anomalies.push({ rule: 'converged', what: `${lacking.region} lacks at the end: ${nameLine(line)}` });
+    const incomplete = byEntity.get(entityOf(line))?.find(({ seen }) => (seen[dot.actor] ?? 0) < dot.seq);
+    if (incomplete !== undefined)
+      anomalies.push({
+        rule: 'converged',
+        what: `${incomplete.region} is missing at the end: ${nameLine(line)}`,
+      });
   }
   return anomalies;
 }

@@ -57,11 +57,11 @@ export function checkStaleness(operations: readonly OperationLine[]): readonly A
     const missing = oldestMissing(line, writes.get(entityOf(line)) ?? new Map());
     if (missing === undefined) continue;
     const age = millisOf(BigInt(line.invoked) - missing.at);
-    const lacks = `${nameLine(line)} is at least ${age.toFixed(3)} ms old: it lacks ${nameLine(missing.line)}`;
+    const tooOld = `${nameLine(line)} is at least ${age.toFixed(3)} ms old: it is missing ${nameLine(missing.line)}`;
     if (line.stalenessMillis !== null && age > line.stalenessMillis)
-      anomalies.push({ rule: 'staleness', what: `${lacks}; it reported ${line.stalenessMillis} ms` });
+      anomalies.push({ rule: 'staleness', what: `${tooOld}; it reported ${line.stalenessMillis} ms` });
     if (bound !== undefined && age > bound)
-      anomalies.push({ rule: 'bounded', what: `${lacks}; the bound is ${bound} ms` });
+      anomalies.push({ rule: 'bounded', what: `${tooOld}; the bound is ${bound} ms` });
   }
   return anomalies;
 }
@@ -82,7 +82,7 @@ export function checkQuorum(operations: readonly OperationLine[], regions: numbe
     if (line.outcome !== 'ok' || isWrite(line) || line.consistency !== 'quorum') continue;
     const missing = oldestMissing(line, writes.get(entityOf(line)) ?? new Map());
     if (missing === undefined) continue;
-    const what = `${nameLine(line)} lacks what a majority had: ${nameLine(missing.line)}`;
+    const what = `${nameLine(line)} does not have what a majority had: ${nameLine(missing.line)}`;
     anomalies.push({ rule: 'quorum', what });
   }
   return anomalies;

@@ -120,8 +120,8 @@ describe('phantoms', () => {
     const history = historyBuilder();
     history.write('known');
     history.read('invented');
-    history.write('refused', { outcome: 'fail' });
-    history.read('refused');
+    history.write('rejected', { outcome: 'fail' });
+    history.read('rejected');
     history.read('later');
     history.write('later');
     expect(rules(history)).toEqual(['phantom', 'phantom', 'phantom']);

@@ -177,7 +177,7 @@ class ValueOrder {
         const removals = this.#removals.get(`${placeOf(part)}\n${element}`) ?? [];
         if (removals.some((removal) => BigInt(removal.line.invoked) <= BigInt(line.completed ?? '0')))
           continue;
-        this.#report(line, stamp, add, `lacks ${element} in ${part.field}, which was not removed`);
+        this.#report(line, stamp, add, `is missing ${element} in ${part.field}, which was not removed`);
       }
     }
     for (const element of shown) {

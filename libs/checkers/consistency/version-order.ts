@@ -159,7 +159,7 @@ class CausalOrder {
     for (const [session, writes] of this.#bySession.get(entityOf(line)) ?? []) {
       const last = lastUpTo(writes, clock[session] ?? 0);
       if (last === undefined || covers(seen, last.upTo)) continue;
-      const what = `${nameLine(line)} lacks a write that happened before it: ${nameLine(last.line)}`;
+      const what = `${nameLine(line)} is missing a write that happened before it: ${nameLine(last.line)}`;
       this.#anomalies.push({ rule: 'causal', what });
     }
   }

@@ -11,7 +11,7 @@ function small(): HistoryBuilder {
   history.write('a', { session: 's1', during: [1, 2] });
   history.read('a', { session: 's2', process: 2, during: [3, 4] });
   history.write('b', { session: 's2', process: 2, during: [5, 6] });
-  history.write('refused', { process: 3, outcome: 'fail', during: [7, 8] });
+  history.write('rejected', { process: 3, outcome: 'fail', during: [7, 8] });
   history.add({ kind: 'add', input: 'tea', output: null }, { process: 3, field: 'tags', during: [9, 10] });
   history.write('lost', { process: 3, during: [11, null] });
   history.read(null, { session: 's3', process: 4, id: '2', during: [12, 13] });

@@ -84,12 +84,12 @@ describe('the check of logs', () => {
     expect(result.checked).toMatchObject({ acknowledged: 2, events: 4, values: 2 });
   });
 
-  it('counts an acknowledged write that one region lacks as lost, once', () => {
+  it('counts an acknowledged write that one region is missing as lost, once', () => {
     const run = history(increment(3), increment(4));
     const logs = run.logs.filter((event) => event.region === 'us' || event.dot !== run.operations[1]?.dot);
     const result = checkRun({ ...run, regions, logs, finals: everywhere('sold', 7) });
     expect(result).toMatchObject({ lostWrites: 1, doubleApplied: 0 });
-    expect(result.findings[0]?.what).toContain('the log of eu lacks increment product/tea sold 4');
+    expect(result.findings[0]?.what).toContain('the log of eu is missing increment product/tea sold 4');
   });
 
   it('counts an acknowledged write as lost if its event is missing, although a duplicate exists', () => {
@@ -100,9 +100,9 @@ describe('the check of logs', () => {
 
   it('counts a command as doubled if two of its events count, and not if one is a duplicate', () => {
     const run = history(increment(3));
-    const copy = run.logs.map((event) => ({ ...event, dot: 'eu~1:0:9' }));
-    expect(checkRun({ ...run, regions, logs: [...run.logs, ...copy], finals: [] }).doubleApplied).toBe(1);
-    const duplicates = copy.map((event) => ({ ...event, duplicate: true }));
+    const attempt = run.logs.map((event) => ({ ...event, dot: 'eu~1:0:9' }));
+    expect(checkRun({ ...run, regions, logs: [...run.logs, ...attempt], finals: [] }).doubleApplied).toBe(1);
+    const duplicates = attempt.map((event) => ({ ...event, duplicate: true }));
     expect(checkRun({ ...run, regions, logs: [...run.logs, ...duplicates], finals: [] })).toMatchObject({
       doubleApplied: 0,
       lostWrites: 0,

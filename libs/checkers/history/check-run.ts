@@ -85,7 +85,7 @@ function checkLogs(
       }
       if (line.outcome !== 'ok') continue;
       if (!events.some((event) => event.dot === line.dot)) {
-        findings.add('lost', line.mutationId, `the log of ${region} lacks ${describe(line)}`);
+        findings.add('lost', line.mutationId, `the log of ${region} is missing ${describe(line)}`);
       } else if (counted === 0) {
         findings.add(
           'lost',
@@ -145,7 +145,7 @@ function checkValues(evidence: Evidence, writes: readonly OperationLine[], findi
     if (evidence.isOpaque?.(final.type, final.field) === true) continue;
     if (expectation.counted) checkSum(final, expectation, evidence.before?.get(key) ?? 0, findings);
     // The entries of a map are checked one by one.
-    else if (expectation.possible.size > 0) checkMembers(final, expectation, findings);
+    else if (expectation.possible.size > 0) checkElements(final, expectation, findings);
   }
 }
 
@@ -218,15 +218,15 @@ function checkSum(final: FinalValue, expected: Expectation, before: number, find
   findings.add(tooLittle ? 'lost' : 'doubled', place, what);
 }
 
-function checkMembers(final: FinalValue, expected: Expectation, findings: Findings): void {
+function checkElements(final: FinalValue, expected: Expectation, findings: Findings): void {
   const place = `${final.type}/${final.id} ${final.field}`;
-  const read = membersOf(final.value).map(stableText);
-  for (const member of read) {
-    if (!expected.possible.has(member)) {
+  const read = elementsOf(final.value).map(stableText);
+  for (const element of read) {
+    if (!expected.possible.has(element)) {
       findings.add(
         'phantom',
-        `${place} ${member}`,
-        `${final.region} reads ${member} in ${place}, which was never written`,
+        `${place} ${element}`,
+        `${final.region} reads ${element} in ${place}, which was never written`,
       );
     }
   }
@@ -235,12 +235,12 @@ function checkMembers(final: FinalValue, expected: Expectation, findings: Findin
     findings.add(
       'lost',
       `${place} ${element}`,
-      `${final.region} lacks ${element} in ${place}, which was not removed`,
+      `${final.region} is missing ${element} in ${place}, which was not removed`,
     );
   }
 }
 
-function membersOf(value: Json): readonly Json[] {
+function elementsOf(value: Json): readonly Json[] {
   if (value === null) return [];
   if (Array.isArray(value)) return value as readonly Json[];
   const siblings = typeof value === 'object' ? (value as JsonObject)['siblings'] : undefined;

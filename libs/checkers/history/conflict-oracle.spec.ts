@@ -122,17 +122,17 @@ describe('the definition of conflicts', () => {
 
   it('pairs only the canonical event of a retried command, known by any of its events', () => {
     const id = 'eu.01890000-0000-7000-8000-000000000000';
-    const copies = [write('us1', 'a', { mutationId: id }), write('eu1', 'a', { mutationId: id })];
-    expect(pairs(...copies, write('ap1', 'b'))).toEqual(['ap1|eu1|name']);
-    expect(pairs(...copies, write('ap1', 'b', { context: { us: 1 } }))).toEqual([]);
+    const attempts = [write('us1', 'a', { mutationId: id }), write('eu1', 'a', { mutationId: id })];
+    expect(pairs(...attempts, write('ap1', 'b'))).toEqual(['ap1|eu1|name']);
+    expect(pairs(...attempts, write('ap1', 'b', { context: { us: 1 } }))).toEqual([]);
   });
 
   it('orders two commands only if every event of the later one had seen the other', () => {
-    const copies = [
+    const attempts = [
       write('us2', 'b', { mutationId: 'm', context: { eu: 1 } }),
       write('ap1', 'b', { mutationId: 'm' }),
     ];
-    expect(pairs(write('eu1', 'a'), ...copies)).toEqual(['ap1|eu1|name']);
+    expect(pairs(write('eu1', 'a'), ...attempts)).toEqual(['ap1|eu1|name']);
   });
 
   it('pairs a multi-value write with a present value of its own actor that it had not observed', () => {
@@ -154,8 +154,8 @@ describe('the count of concurrent commands', () => {
   });
 
   it('counts a retried command once', () => {
-    const copies = [write('us1', 'a', { mutationId: 'm' }), write('eu1', 'a', { mutationId: 'm' })];
-    expect(concurrencyOf(copies)).toEqual({ commands: 1, concurrent: 0 });
+    const attempts = [write('us1', 'a', { mutationId: 'm' }), write('eu1', 'a', { mutationId: 'm' })];
+    expect(concurrencyOf(attempts)).toEqual({ commands: 1, concurrent: 0 });
   });
 
   it('agrees with a comparison of every pair of events', () => {

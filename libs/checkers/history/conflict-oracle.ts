@@ -62,7 +62,7 @@ export function conflictsByDefinition(
         if (isPaired(field, f, e)) add(field, f, e);
     }
     for (const [field, e] of unobservedValues(f.canonical, events, rules)) {
-      const value = commands.find(({ copies }) => copies.includes(e.canonical));
+      const value = commands.find(({ attempts }) => attempts.includes(e.canonical));
       if (value) add(field, f, value);
     }
   }
@@ -183,7 +183,7 @@ function unobservedValues(
 }
 
 /**
- * The event that resolved a conflict: a later write to the same field of which one copy had seen both sides. In a set or map, each element
+ * The event that resolved a conflict: a later write to the same field of which one attempt had seen both sides. In a set or map, each element
  * or key on which the sides differ needs one, and the last of them counts. Of concurrent writes, the first one is that with the
  * fewest events in its context, then the least dot.
  */
@@ -195,7 +195,9 @@ function resolverOf(
 ): string | null {
   const later = commands
     .filter((write) =>
-      write.copies.some((copy) => sides.every((side) => side === write || hasSeen(observedBy(copy), side))),
+      write.attempts.some((attempt) =>
+        sides.every((side) => side === write || hasSeen(observedBy(attempt), side)),
+      ),
     )
     .map(({ canonical }) => canonical)
     .toSorted((a, b) => sizeOf(a.context) - sizeOf(b.context) || compareEventDots(a, b));
@@ -241,13 +243,13 @@ function observedBy({ observed, context }: HistoryEvent): Seen {
 }
 
 /**
- * True if a later command replaced the value: one of its copies is a write that observed it, or a delete that had seen it. If
+ * True if a later command replaced the value: one of its attempts is a write that observed it, or a delete that had seen it. If
  * both commands were retried and had seen each other, none is later.
  */
 function ends(later: HistoryCommand, value: HistoryCommand, field: string): boolean {
-  if (value.copies.some(({ context }) => hasSeen(context, later))) return false;
+  if (value.attempts.some(({ context }) => hasSeen(context, later))) return false;
   const { kind, changes } = later.canonical;
-  if (kind === 'delete') return later.copies.some(({ context }) => hasSeen(context, value));
+  if (kind === 'delete') return later.attempts.some(({ context }) => hasSeen(context, value));
   const writes = changes.some((change) => change.field === field);
-  return writes && later.copies.some((copy) => hasSeen(observedBy(copy), value));
+  return writes && later.attempts.some((attempt) => hasSeen(observedBy(attempt), value));
 }

@@ -20,7 +20,7 @@ export type FieldRule =
 /** Rules by type and field. */
 export type FieldRules = ReadonlyMap<string, ReadonlyMap<string, FieldRule>>;
 
-/** Rules of a declaration, derived from the policy names. */
+/** Rules of a schema, derived from the policy names. */
 export function rulesOf(types: EntityTypes): FieldRules {
   return new Map(
     [...types].map(([name, type]) => [

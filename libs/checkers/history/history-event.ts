@@ -22,7 +22,7 @@ export interface HistoryEvent {
 /** A command with all its events. */
 export interface HistoryCommand {
   readonly canonical: HistoryEvent;
-  readonly copies: readonly HistoryEvent[];
+  readonly attempts: readonly HistoryEvent[];
 }
 
 /**
@@ -38,10 +38,10 @@ export function groupByCommand(events: readonly HistoryEvent[]): readonly Histor
     ).values(),
   ]);
   return byUse.map((group) => {
-    const copies = group.toSorted(
+    const attempts = group.toSorted(
       (a, b) => createdElsewhere(a) - createdElsewhere(b) || compareEventDots(a, b),
     );
-    return { canonical: copies[0] as HistoryEvent, copies };
+    return { canonical: attempts[0] as HistoryEvent, attempts };
   });
 }
 
@@ -59,13 +59,13 @@ export function compareEventDots(a: HistoryEvent, b: HistoryEvent): number {
 }
 
 /** True if the version vector contains the command: any of its events is enough. */
-export function hasSeen(seen: Seen, { copies }: HistoryCommand): boolean {
-  return copies.some(({ actor, seq }) => (seen[actor] ?? 0) >= seq);
+export function hasSeen(seen: Seen, { attempts }: HistoryCommand): boolean {
+  return attempts.some(({ actor, seq }) => (seen[actor] ?? 0) >= seq);
 }
 
 /** x is before y if the context of every event of y contains x. */
 function isBefore(x: HistoryCommand, y: HistoryCommand): boolean {
-  return y.copies.every(({ context }) => hasSeen(context, x));
+  return y.attempts.every(({ context }) => hasSeen(context, x));
 }
 
 export function areConcurrent(x: HistoryCommand, y: HistoryCommand): boolean {

@@ -14,7 +14,7 @@ const about = { kind: 'write', type: 'cart', id: '1', field: 'coupon', input: 'A
 const read = (line: object): unknown => readHistoryLine(JSON.stringify(line));
 
 describe('a line of a history', () => {
-  it('may lack optional keys and have unknown ones', () => {
+  it('may omit optional keys and have unknown ones', () => {
     const line = { ...asked, ...about, note: 'mine' };
     expect(read(line)).toEqual(line);
   });
@@ -24,7 +24,7 @@ describe('a line of a history', () => {
     expect(read(line)).toEqual(line);
   });
 
-  it.each([...Object.keys(asked), ...Object.keys(about)])('is refused without %s, by that name', (key) => {
+  it.each([...Object.keys(asked), ...Object.keys(about)])('is rejected without %s, by that name', (key) => {
     const { [key]: _, ...line } = { ...asked, ...about } as Record<string, unknown>;
     expect(() => read(line)).toThrow(new RegExp(`^${key}: `));
   });
@@ -43,7 +43,7 @@ describe('a line of a history', () => {
       /^region: /,
     ],
     ['no object', [], /^this is not a JSON object$/],
-  ])('is refused as %s', (_what, line, sentence) => {
+  ])('is rejected as %s', (_what, line, sentence) => {
     expect(() => read(line)).toThrow(sentence);
   });
 });

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { newMutationId, RequestRefused } from '@atoll/client';
+import { newMutationId, RequestRejected } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
 import { backoffMillis, classifyFailure, type RetryOutcome } from '@atoll/client/internal';
 import type { BatchChange, WriteResult } from '@atoll/api/types.js';
@@ -17,7 +17,7 @@ export interface BatchedChange extends ChangeRequest {
 }
 
 /**
- * Sends changes as one batch, and repeats those without an outcome until all are known. Each is recorded for its own client: they are concurrent, so no two may
+ * Sends changes as one batch, and retries those without an outcome until all are known. Each is recorded for its own client: they are concurrent, so no two may
  * share one.
  */
 export async function changeInBatch(
@@ -96,7 +96,7 @@ async function sendOnce(
     const outcomes = answer.outcomes.map((outcome): SentOnce =>
       outcome.ok
         ? { kind: 'ok', write: outcome.write }
-        : { kind: 'failed', ...classifyFailure(new RequestRefused(outcome.error)) },
+        : { kind: 'failed', ...classifyFailure(new RequestRejected(outcome.error)) },
     );
     return { outcomes, issued: answer.session };
   } catch (error) {

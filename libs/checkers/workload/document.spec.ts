@@ -71,12 +71,12 @@ describe('the editing trace of two writers', () => {
       ]),
       'transaction 1: agent 0 has not seen its own',
     ],
-  ])('is refused when it is %s', (_, text, message) => {
+  ])('is rejected when it is %s', (_, text, message) => {
     expect(() => parseDocument(text, 'FILE')).toThrow(InputError);
     expect(() => parseDocument(text, 'FILE')).toThrow(message);
   });
 
-  it('is refused when a patch reaches beyond the text', () => {
+  it('is rejected when a patch reaches beyond the text', () => {
     const odd = parseDocument(twoWriters([{ agent: 0, parents: [], patches: [[5, 0, 'a']] }]), 'FILE');
     expect(() => replayBare(odd, 1)).toThrow('reaches beyond the text');
   });

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { Notice } from '@atoll/api/types.js';
+import type { ChangeNotification } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { startLagProbe } from './lag-probe.js';
 
@@ -9,13 +9,13 @@ interface Beat {
 
 /** Two regions. Each receives the writes of the other one a moment later. */
 function connectedRegions() {
-  const feeds: WritableStreamDefaultWriter<Notice>[] = [];
+  const feeds: WritableStreamDefaultWriter<ChangeNotification>[] = [];
   const counts = { written: 0, received: 0 };
   const clients = ['us', 'eu'].map((region) => {
     const client = {
       region,
       changes() {
-        const { readable, writable } = new TransformStream<Notice>({}, { highWaterMark: 10 });
+        const { readable, writable } = new TransformStream<ChangeNotification>({}, { highWaterMark: 10 });
         const feed = writable.getWriter();
         feeds.push(feed);
         return Promise.resolve({ stop: () => feed.close(), [Symbol.asyncIterator]: () => readable.values() });
@@ -23,10 +23,10 @@ function connectedRegions() {
       change({ id }: { readonly id: string }, { operations }: Beat) {
         counts.written += 1;
         const value = { beat: operations[0]?.value ?? 0 };
-        const notice = { id, value, time: { wallMillis: Date.now() } } as unknown as Notice;
+        const notification = { id, value, time: { wallMillis: Date.now() } } as unknown as ChangeNotification;
         setTimeout(() => {
           counts.received += 1;
-          for (const feed of feeds) void feed.write(notice);
+          for (const feed of feeds) void feed.write(notification);
         }, 150);
         return Promise.resolve({});
       },
@@ -36,7 +36,7 @@ function connectedRegions() {
   return { clients, counts };
 }
 
-it('pauses when everything has arrived, so that a cut does not count as lag, and continues', async () => {
+it('pauses when everything has arrived, so that a partition does not count as lag, and continues', async () => {
   const { clients, counts } = connectedRegions();
   const probe = await startLagProbe(clients, 'run');
   probe.begin();

@@ -37,15 +37,15 @@ export async function startLagProbe(regions: readonly RegionClient[], run: strin
   const feeds: Feed[] = [];
   const readings: Promise<void>[] = [];
   const measure = async (reader: string, feed: Feed): Promise<void> => {
-    for await (const notice of feed) {
-      const origin = notice.id.split('.')[0] ?? '';
-      if (notice.id !== `${origin}.${run}` || origin === reader) continue;
+    for await (const notification of feed) {
+      const origin = notification.id.split('.')[0] ?? '';
+      if (notification.id !== `${origin}.${run}` || origin === reader) continue;
       const link = `${origin}->${reader}`;
-      const lag = Date.now() - notice.time.wallMillis;
+      const lag = Date.now() - notification.time.wallMillis;
       const measured = lags.get(link);
       if (measured) measured.push(lag);
       else lags.set(link, [lag]);
-      received.set(link, Math.max(received.get(link) ?? 0, Number(notice.value?.['beat'] ?? 0)));
+      received.set(link, Math.max(received.get(link) ?? 0, Number(notification.value?.['beat'] ?? 0)));
     }
   };
   for (const reader of regions) {

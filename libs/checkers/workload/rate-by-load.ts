@@ -1,13 +1,13 @@
 import { cpus } from 'node:os';
 
-/** Processor time of all cores since the machine started, in milliseconds. */
-interface ProcessorTimes {
+/** CPU time of all cores since the machine started, in milliseconds. */
+interface CpuTimes {
   readonly busyMillis: number;
   readonly totalMillis: number;
 }
 
 export interface LoadTarget {
-  /** Wanted share of the processor time that is in use, by all programs of the machine. */
+  /** Wanted share of the CPU time that is in use, by all programs of the machine. */
   readonly busyShare: number;
   readonly perSecondMin: number;
   readonly perSecondMax: number;
@@ -25,18 +25,18 @@ const factorMax = 1.5;
 export function rateByLoad(target: LoadTarget): () => number {
   let perSecond = target.perSecondMin;
   let sampledAt = performance.now();
-  let before = readProcessorTimes();
+  let before = readCpuTimes();
   return () => {
     if (performance.now() - sampledAt < sampleMillis) return perSecond;
     sampledAt = performance.now();
-    const now = readProcessorTimes();
+    const now = readCpuTimes();
     perSecond = adaptRate(perSecond, busyShareBetween(before, now), target);
     before = now;
     return perSecond;
   };
 }
 
-function readProcessorTimes(): ProcessorTimes {
+function readCpuTimes(): CpuTimes {
   const times = cpus().map((core) => core.times);
   const totalMillis = times.reduce(
     (sum, { user, nice, sys, idle, irq }) => sum + user + nice + sys + idle + irq,
@@ -45,12 +45,12 @@ function readProcessorTimes(): ProcessorTimes {
   return { totalMillis, busyMillis: totalMillis - times.reduce((sum, { idle }) => sum + idle, 0) };
 }
 
-function busyShareBetween(before: ProcessorTimes, now: ProcessorTimes): number {
+function busyShareBetween(before: CpuTimes, now: CpuTimes): number {
   const total = now.totalMillis - before.totalMillis;
   return total > 0 ? (now.busyMillis - before.busyMillis) / total : 0;
 }
 
-/** The next rate, from the present one and the share of processor time that was in use at it. */
+/** The next rate, from the present one and the share of CPU time that was in use at it. */
 export function adaptRate(perSecond: number, busyShare: number, target: LoadTarget): number {
   const factor = Math.min(factorMax, Math.max(1 / factorMax, target.busyShare / Math.max(busyShare, 0.01)));
   return Math.min(target.perSecondMax, Math.max(target.perSecondMin, perSecond * factor));

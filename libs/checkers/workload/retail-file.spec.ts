@@ -23,7 +23,7 @@ describe('the retail file', () => {
 
   it.each([
     ['is empty', '', 'the file is empty'],
-    ['lacks a column', 'invoice,stock_code,customer\n', 'FILE:1: no column quantity'],
+    ['is missing a column', 'invoice,stock_code,customer\n', 'FILE:1: no column quantity'],
     ['has no line', `${head}\n`, 'no data after the header'],
     ['has a short line', withLine('1,2,3'), 'FILE:2: 3 cells'],
     ['has a quantity of another kind', withLine('1,A,x,six,t,1,2,UK'), 'FILE:2: the quantity "six"'],
@@ -31,7 +31,7 @@ describe('the retail file', () => {
     ['has no stock code', withLine('1,,x,1,t,1,2,UK'), 'FILE:2: stock_code'],
     ['never closes a quote', withLine('1,A,"x,1,t,1,2,UK'), 'not closed'],
     ['goes on after a quote', withLine('1,A,"x"y,1,t,1,2,UK'), 'after a closing quote'],
-  ])('is refused with its place when it %s', (_, text, message) => {
+  ])('is rejected with its place when it %s', (_, text, message) => {
     expect(() => parseRetail(text, 'FILE')).toThrow(InputError);
     expect(() => parseRetail(text, 'FILE')).toThrow(message);
   });

@@ -68,7 +68,7 @@ describe('the plan of the replay', () => {
     }
   });
 
-  it('retries more than 200 commands, in their own region, in another, and on both sides of the cut', () => {
+  it('retries more than 200 commands, in their own region, in another, and on both sides of the partition', () => {
     expect((plan.retried.size + plan.raced.length) * 2).toBeGreaterThan(220);
     expect([...plan.retried.values()].filter((retry) => retry === 'elsewhere').length).toBeGreaterThan(30);
     expect(plan.raced.length).toBeGreaterThan(40);

@@ -70,7 +70,7 @@ const planSizesDefault: PlanSizes = { movingShare: 0.1, retriedLines: 70, racedL
 const movingLinesMin = 4;
 const movingLinesMax = 48;
 
-/** Distributes customers so that all regions have about the same number of lines. A share of them moves, and a few lines are kept for the cut. Deterministic. */
+/** Distributes customers so that all regions have about the same number of lines. A share of them moves, and a few lines are kept for the partition. Deterministic. */
 export function planRetail(
   lines: readonly RetailLine[],
   regions: readonly string[],
@@ -124,7 +124,7 @@ function chooseMoving(
   return moving;
 }
 
-/** Largest share of all lines that is kept for the cut. */
+/** Largest share of all lines that is kept for the partition. */
 const racedShareMax = 0.1;
 
 /** Whole carts of small customers, from the end of the file, up to about `linesWanted`. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { NoResponse, RequestRefused } from '@atoll/client';
+import { NoResponse, RequestRejected } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
 import type { EntityRead, Json, WriteResult } from '@atoll/api/types.js';
 import { openRecorder } from '../history/history-recorder.js';
@@ -34,8 +34,8 @@ async function stage(
   return { calls, recorder, client: startClient(createWorkload(recorder, [region], 50), options) };
 }
 
-const refused = (code: string, retryable = false): RequestRefused =>
-  new RequestRefused({
+const rejected = (code: string, retryable = false): RequestRejected =>
+  new RequestRejected({
     status: 400,
     code,
     title: '',
@@ -105,7 +105,7 @@ describe('a sequential client', () => {
   });
 
   it('records a failed read', async () => {
-    const { client, recorder } = await stage({}, refused('not_caught_up', true));
+    const { client, recorder } = await stage({}, rejected('not_caught_up', true));
     const { answer } = await client.readFields('us', entity, [text]);
     expect(answer).toBeUndefined();
     expect(recorder.operations).toMatchObject([
@@ -118,8 +118,8 @@ describe('a sequential client', () => {
     const { client, calls, recorder } = await stage(
       {},
       {},
-      refused('precondition_failed'),
-      refused('not_allowed'),
+      rejected('precondition_failed'),
+      rejected('not_allowed'),
     );
     const wanted = { entity, field: 'text', expected: null, value: 'a', version: 'v1' };
     await client.compareAndSet('us', wanted);
@@ -155,7 +155,7 @@ describe('a sequential client', () => {
       { consistency: 'strong' },
       { changes: done } as never,
       { entities: ['l', 'r'].map((id) => ({ value: { text: `a-${id}` } })) } as never,
-      refused('no_majority', true),
+      rejected('no_majority', true),
     );
     const changes = ['l', 'r'].map((id) => ({
       entity: { type: 'duo', id },

@@ -1,4 +1,4 @@
-import { newMutationId, NoResponse, RequestRefused } from '@atoll/client';
+import { newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
 import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/internal';
 import type { EntityRead, EntityRef, Json, WriteResult } from '@atoll/api/types.js';
@@ -62,7 +62,7 @@ export interface SequentialClient {
   remove(region: string, entity: EntityRef): Promise<RecordedWrite>;
   /** Compare-and-set, by the version of the entity. */
   compareAndSet(region: string, wanted: CompareAndSet, others?: readonly string[]): Promise<RecordedWrite>;
-  /** Repeats the read until it succeeds. @throws RequestRefused, NoResponse at the deadline */
+  /** Retries the read until it succeeds. @throws RequestRejected, NoResponse at the deadline */
   read(region: string, entity: EntityRef, field: string, take: (value: Json) => Json): Promise<Json>;
   /** Reads once. Errors are recorded too. */
   readFields(region: string, entity: EntityRef, wanted: readonly FieldRead[]): Promise<RecordedRead>;
@@ -183,7 +183,7 @@ class RecordingClient implements SequentialClient {
         await client.read(entity, this.#readOptions()),
       );
     } catch (error) {
-      if (!(error instanceof RequestRefused || error instanceof NoResponse)) throw error;
+      if (!(error instanceof RequestRejected || error instanceof NoResponse)) throw error;
       const parts = wanted.map(({ field }): Part => readPart(entity, field, null));
       const line = this.workload.recorder.operation({
         ...this.#readLine(region, entity, parts, invoked),
@@ -218,13 +218,13 @@ class RecordingClient implements SequentialClient {
       const details = { outcome: 'ok', completed, ...epochOf(found[0] ?? {}) } as const;
       return recorder.operation({ ...line(found.map(({ value }) => take(value))), ...details });
     } catch (error) {
-      if (!(error instanceof RequestRefused || error instanceof NoResponse)) throw error;
-      const refused = {
+      if (!(error instanceof RequestRejected || error instanceof NoResponse)) throw error;
+      const rejected = {
         outcome: 'fail',
         error: errorCode(error),
         completed: recorder.nanoseconds(),
       } as const;
-      return recorder.operation({ ...line([]), ...refused });
+      return recorder.operation({ ...line([]), ...rejected });
     }
   }
 

@@ -62,7 +62,7 @@ describe('a batch', () => {
     },
   };
 
-  it('repeats only changes without an outcome, with their mutation ids', async () => {
+  it('retries only changes without an outcome, with their mutation ids', async () => {
     const requests: (readonly string[])[] = [];
     const batch: RegionClient['batch'] = async (changes) => {
       requests.push(changes.map(({ mutationId }) => mutationId));

@@ -90,7 +90,7 @@ export function recordWrite(workload: Workload, ended: WriteRecord): OperationLi
 }
 
 /** Errors that mean: the condition does not hold. */
-const deniedCodes: ReadonlySet<string> = new Set(['precondition_failed', 'insufficient_rights']);
+const deniedCodes: ReadonlySet<string> = new Set(['precondition_failed', 'insufficient_escrow']);
 
 /** True if the condition of the operation did not hold. */
 export function wasDenied(end: RetryOutcome): boolean {

@@ -1,4 +1,4 @@
-import { handOver, readMembers, readTopology, type AdminClient, type HandoverResult } from './operations.js';
+import { handOver, readVoters, readTopology, type AdminClient, type HandoverResult } from './operations.js';
 import { NoResponse } from '../errors.js';
 import { findProblems } from './health.js';
 
@@ -19,8 +19,8 @@ export async function handOverAll(
     const advice = 'Planned handovers need all regions. When a region fails, the others elect new leaders';
     throw new NoResponse(`${contact.join(', ')}. ${advice}`, false);
   }
-  const [{ shards }, members] = await Promise.all([readTopology(to), readMembers(to)]);
-  const leaders = new Map(members.shards.map(({ shard, leader }) => [shard, leader]));
+  const [{ shards }, voters] = await Promise.all([readTopology(to), readVoters(to)]);
+  const leaders = new Map(voters.shards.map(({ shard, leader }) => [shard, leader]));
   const results: HandoverResult[] = [];
   for (let shard = 0; shard < shards; shard += 1) {
     if (leaders.get(shard) === to.region) continue;

@@ -17,7 +17,7 @@ export function isSilent({ lastHeartbeatMillisAgo }: LinkInfo): boolean {
 }
 
 /** Whether a region receives no heartbeats of another one, and neither a removal nor another operation is the reason. */
-export function isCutOff(
+export function isPartitioned(
   region: string,
   link: LinkInfo,
   operations: readonly UnfinishedOperation[],
@@ -32,8 +32,8 @@ export function unexplainedFailure({ problems }: Topology, { region, failure }: 
 }
 
 /**
- * How many events of a region another one lacks, by the databases of both. It needs no heartbeats, so it is also known for a region
- * that is stopped or cut off.
+ * How many events of a region another one is missing, by the databases of both. It needs no heartbeats, so it is also known for a region
+ * that is stopped or partitioned.
  */
 export function eventsNotReceived(
   origin: string,
@@ -50,7 +50,7 @@ export function eventsNotReceived(
 
 /** Whether the region exchanges events with the others. If not, it knows nothing of them, of its Kafka, and of its clock. */
 export function isReplicating({ state, step }: Topology): boolean {
-  return state === 'serving' || (state === 'joining' && step !== 'copy');
+  return state === 'serving' || (state === 'joining' && step !== 'bootstrap');
 }
 
 export function isConnecting(topology: Topology): boolean {
@@ -102,7 +102,7 @@ export async function readHealth(
   }
 }
 
-/** A problem, and the runbook that says what to do: the name of a page in docs/operating/runbooks. */
+/** A problem, and the runbook that says what to do: the name of a file in docs/operating/runbooks. */
 export interface HealthProblem {
   readonly text: string;
   /** The reason or the advice, in the words of the region. */
@@ -123,7 +123,7 @@ export const noResponseOf = (region: string, cause: string): HealthProblem => ({
 export function problemsOf(topology: Topology, links: readonly LinkInfo[]): readonly HealthProblem[] {
   const { region, problem, isolated, servedShards, forks, stoppedStreams, operations } = topology;
   // A region without shards receives no heartbeats.
-  const silent = servedShards === 0 ? [] : links.filter((link) => isCutOff(region, link, operations));
+  const silent = servedShards === 0 ? [] : links.filter((link) => isPartitioned(region, link, operations));
   // A join and a deploy have problems of their own below, with more details.
   const halfDone = operations.filter(
     ({ harmful, operation }) => harmful && operation !== 'join-region' && operation !== 'deploy',
@@ -133,7 +133,7 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
     ...silent.map((link) => ({
       text: `${region} receives no heartbeats from ${link.region}`,
       ...(unexplainedFailure(topology, link) !== null && { detail: `calls fail: ${link.failure}` }),
-      runbook: 'region-cut-off',
+      runbook: 'network-partition',
       isContact: true,
     })),
     ...(problem === null ? [] : [stateOf(`${region} is not ready`, 'atoll-not-ready', problem)]),
@@ -197,7 +197,7 @@ export function deploymentProblemOf(
   return stateOf(`${region} reports for ${subject}: ${problem}`, 'atoll-deployment-problem', remedy);
 }
 
-/** What keeps a region from applying the events of another one: its version of Atoll, or its declaration. */
+/** What keeps a region from applying the events of another one: its version of Atoll, or its schema. */
 export function incompatibilitiesOf(region: string, link: LinkInfo): readonly HealthProblem[] {
   const { incompatibleVersion, incompatibleTypes } = link;
   return [

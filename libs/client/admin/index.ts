@@ -2,6 +2,6 @@
 export * from './browser.js';
 export { awaitConvergence, NotConverged } from '../convergence.js';
 export type { Feed, FeedQuery } from '../feed.js';
-export type { ExpectedSystem } from '../http-connection.js';
+export type { ExpectedDeployment } from '../http-connection.js';
 export * from '../region-client.js';
 export type * from '@atoll/api/types.js';

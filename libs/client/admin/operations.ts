@@ -1,12 +1,12 @@
 import type {
-  ChangeMembersResponse,
+  ChangeVotersResponse,
   DiscardedResponse,
   ErasureResponse,
   ErasuresResponse,
   EscrowOperationResponse,
   HandoverResponse,
   LinksResponse,
-  MembersResponse,
+  VotersResponse,
   MoveTypeResponse,
   QuarantineResponse,
   RegionJoinResponse,
@@ -16,7 +16,7 @@ import type {
   TopologyResponse,
   TypesResponse,
 } from '@atoll/api/admin-responses.js';
-import { NoResponse, RequestRefused } from '../errors.js';
+import { NoResponse, RequestRejected } from '../errors.js';
 import type { RegionClient } from '../region-client.js';
 
 /** The operators' API under /v1/admin. Changes are dry runs if `dryRun` is true. */
@@ -35,10 +35,10 @@ export type UnappliedEvent = QuarantineResponse['events'][number];
 export type DiscardedEvent = DiscardedResponse['events'][number];
 /** Leader and epoch of a shard after a handover. */
 export type HandoverResult = HandoverResponse;
-/** Members of strong shards. `number` counts the changes of the membership. */
-export type Membership = ChangeMembersResponse['after'];
-export type StrongMembers = MembersResponse;
-export type MembershipChangeResult = ChangeMembersResponse;
+/** Voters of strong shards. `number` counts the changes of the membership. */
+export type Membership = ChangeVotersResponse['after'];
+export type VoterStatus = VotersResponse;
+export type MembershipChangeResult = ChangeVotersResponse;
 export type RegionJoin = RegionJoinResponse;
 export type RegionRemoval = RegionRemovalResponse;
 export type TypeModes = TypesResponse;
@@ -89,12 +89,12 @@ export function handOver(
   return region.post<HandoverResult>(`/v1/admin/shards/${shard}/handover`, { to, force, dryRun });
 }
 
-export function readMembers(region: AdminClient): Promise<StrongMembers> {
-  return region.get<StrongMembers>('/v1/admin/members');
+export function readVoters(region: AdminClient): Promise<VoterStatus> {
+  return region.get<VoterStatus>('/v1/admin/voters');
 }
 
-/** Adds a member of strong shards, or removes one. */
-export function changeMembers(
+/** Adds a voter in strong shards, or removes one. */
+export function changeVoters(
   region: AdminClient,
   change: {
     readonly change: 'add' | 'remove';
@@ -105,7 +105,7 @@ export function changeMembers(
   },
   maxWaitMillis = 20_000,
 ): Promise<MembershipChangeResult> {
-  return region.post<MembershipChangeResult>('/v1/admin/members', change, { maxWaitMillis });
+  return region.post<MembershipChangeResult>('/v1/admin/voters', change, { maxWaitMillis });
 }
 
 /** Time for a region to notice that its database is another one, and to start again. */
@@ -113,8 +113,8 @@ const joinMillisMax = 60_000;
 const joinPauseMillis = 500;
 
 /**
- * Lets a region continue with a database that lacks commits, or is new. The caller confirms that the earlier database is out of use.
- * Nothing changes if the region needs no new identity, so the request is repeated while the region starts.
+ * Lets a region continue with a database that is missing commits, or is new. The caller confirms that the earlier database is out of use.
+ * Nothing changes if the region needs no new identity, so the request is retried while the region starts.
  *
  * @param onWait is called with the reason when that changes
  */
@@ -130,7 +130,7 @@ export async function joinRegion(
       return await region.post<RegionJoin>('/v1/admin/region/join', request, { maxWaitMillis: 20_000 });
     } catch (error) {
       const isStarting =
-        error instanceof NoResponse || (error instanceof RequestRefused && error.code === 'unavailable');
+        error instanceof NoResponse || (error instanceof RequestRejected && error.code === 'unavailable');
       if (!isStarting || performance.now() > untilMillis) throw error;
       if (error.message !== waitsFor) onWait((waitsFor = error.message));
       await new Promise((resolve) => setTimeout(resolve, joinPauseMillis));
@@ -191,7 +191,7 @@ export function revokeEscrow(
   });
 }
 
-/** Erases an entity in all regions. docs/operating/erasure.md lists what remains. A repeated request erases it again. */
+/** Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains. A retried request erases it again. */
 export function eraseEntity(
   region: AdminClient,
   request: { readonly type: string; readonly id: string; readonly reason: string; readonly dryRun: boolean },

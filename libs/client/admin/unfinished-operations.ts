@@ -31,9 +31,9 @@ export function explainsSilence(
 ): boolean {
   if (operation === 'remove-region' || operation === 'close-region') return from === subject;
   // Calls fail in both directions.
-  const refusesCalls = operation === 'add-region' || (operation === 'rotate-signing-key' && harmful);
+  const rejectsCalls = operation === 'add-region' || (operation === 'rotate-signing-key' && harmful);
   return (
-    refusesCalls &&
+    rejectsCalls &&
     ((from === subject && pendingIn.includes(to)) || (to === subject && pendingIn.includes(from)))
   );
 }
@@ -48,17 +48,17 @@ function additions(all: readonly Topology[]): readonly UnfinishedOperation[] {
   const closing = all.flatMap(({ operations }) =>
     operations.filter(({ operation }) => operation === 'close-region'),
   );
-  return [...new Set(all.flatMap(({ members }) => members))].flatMap((subject) => {
+  return [...new Set(all.flatMap(({ regions }) => regions))].flatMap((subject) => {
     const others = all.filter(({ region }) => region !== subject);
-    const doneIn = namesOf(others.filter(({ members }) => members.includes(subject)));
-    const pendingIn = namesOf(others.filter(({ members }) => !members.includes(subject)));
+    const doneIn = namesOf(others.filter(({ regions }) => regions.includes(subject)));
+    const pendingIn = namesOf(others.filter(({ regions }) => !regions.includes(subject)));
     if (pendingIn.length === 0 || closing.some((one) => one.subject === subject)) return [];
     const takeOut = byHand('take-out', `take ${subject} out of the settings of all regions`);
     return {
       operation: 'add-region',
       subject,
       summary: `Only some regions have ${subject} in their settings`,
-      effect: `Nothing becomes stable in them, and the others refuse the calls of ${subject}.`,
+      effect: `Nothing becomes stable in them, and the others reject the calls of ${subject}.`,
       harmful: true,
       doneIn,
       pendingIn,
@@ -75,10 +75,10 @@ function rotations(all: readonly Topology[]): readonly UnfinishedOperation[] {
   return lists.flatMap(({ setting, region: subject, used }) => {
     if (used === null) return [];
     const same = lists.filter((one) => one.setting === setting && one.region === subject);
-    const refusing = same.filter(({ accepted }) => !accepted.includes(used));
-    const harmful = refusing.length > 0;
+    const rejecting = same.filter(({ accepted }) => !accepted.includes(used));
+    const harmful = rejecting.length > 0;
     const keys = new Set(same.flatMap(({ accepted }) => accepted));
-    const pending = harmful ? refusing : same.filter(({ accepted }) => new Set(accepted).size < keys.size);
+    const pending = harmful ? rejecting : same.filter(({ accepted }) => new Set(accepted).size < keys.size);
     if (pending.length === 0) return [];
     const isSigning = setting === 'ATOLL_PUBLIC_KEYS';
     const pendingIn = pending.map(({ at }) => at).sort();
@@ -88,7 +88,7 @@ function rotations(all: readonly Topology[]): readonly UnfinishedOperation[] {
       subject,
       summary: `The keys of ${subject} in ${setting} differ between the regions`,
       effect: harmful
-        ? `Regions that lack the key in use refuse the ${isSigning ? 'calls and events' : 'session tokens'} of ${subject}.`
+        ? `Regions without the key in use reject the ${isSigning ? 'calls and events' : 'session tokens'} of ${subject}.`
         : `Every region accepts the key that ${subject} uses.`,
       harmful,
       doneIn: same.flatMap((one) => (pending.includes(one) ? [] : one.at)).sort(),

@@ -4,7 +4,7 @@ import type {
   VerificationResponse,
 } from '@atoll/api/admin-responses.js';
 import { repairEventsMax } from '@atoll/api/limits.js';
-import { NoResponse, RequestRefused } from '../errors.js';
+import { NoResponse, RequestRejected } from '../errors.js';
 import type { AdminClient } from './operations.js';
 
 /** An entity that is wrong in one region. `events`: those that are missing or damaged there. */
@@ -59,7 +59,7 @@ export async function verify(
   return { outcome, entities, findings: [...findings.values()], skipped: [...skipped] };
 }
 
-/** Repeats each step but the first: the restart of a process must not cost a long verification. */
+/** Retries each step but the first: the restart of a process must not cost a long verification. */
 async function takeStep(
   region: AdminClient,
   request: { readonly after: string | undefined },
@@ -68,7 +68,7 @@ async function takeStep(
     try {
       return await region.post<VerificationResponse>('/v1/admin/verify', request, { maxWaitMillis });
     } catch (error) {
-      const mayPass = error instanceof NoResponse || (error instanceof RequestRefused && error.retryable);
+      const mayPass = error instanceof NoResponse || (error instanceof RequestRejected && error.retryable);
       if (!mayPass || request.after === undefined || attempt === attemptsMax) throw error;
     }
     await new Promise((resolve) => setTimeout(resolve, attemptPauseMillis));

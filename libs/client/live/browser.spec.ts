@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { createBrowserEnvironment } from './browser.js';
 
-const options = { url: '/live', person: 'ada' };
+const options = { url: '/live', user: 'ada' };
 
 function forbidden(): never {
   throw new DOMException('The operation is insecure.', 'SecurityError');
@@ -28,7 +28,7 @@ describe('a browser that forbids a site to store data', () => {
     expect([await store.readAll(), store.isDurable()]).toEqual([[], false]);
   });
 
-  it('lets a page start without a channel to other tabs', () => {
+  it('lets a tab start without a channel to other tabs', () => {
     stubBrowser({ BroadcastChannel: forbidden });
     expect(createBrowserEnvironment(options).store.isDurable()).toBe(false);
   });
@@ -36,8 +36,8 @@ describe('a browser that forbids a site to store data', () => {
 
 describe('a connection to IndexedDB', () => {
   /** A request or transaction that calls its handler of this event. */
-  function succeeding(event: string, members: object): object {
-    const request: Record<string, unknown> = { ...members };
+  function succeeding(event: string, properties: object): object {
+    const request: Record<string, unknown> = { ...properties };
     queueMicrotask(() => (request[event] as () => void)());
     return request;
   }

@@ -9,8 +9,8 @@ type HeaderValues = Readonly<Record<string, string>>;
 export interface LiveOptions {
   /** The path or URL of the service's `LiveController`, for example `/live`. */
   readonly url: string;
-  /** The id of the person who is signed in. The service compares it with the authenticated one. */
-  readonly person: string | number;
+  /** The id of the user who is signed in. The service compares it with the authenticated one. */
+  readonly user: string | number;
   /** Called for each request, for example to add `Authorization`. */
   readonly headers?: () => HeaderValues | Promise<HeaderValues>;
   /** As for `fetch`. Default: `same-origin`. Cookies for another origin need `include`. */
@@ -18,9 +18,9 @@ export interface LiveOptions {
 }
 
 /** The environment of a tab. Without IndexedDB or Web Locks, as in server-side rendering, it shares nothing and opens nothing. */
-export function createBrowserEnvironment({ url, person, headers, credentials }: LiveOptions): Environment {
+export function createBrowserEnvironment({ url, user, headers, credentials }: LiveOptions): Environment {
   const base = url.replace(/\/+$/, '');
-  const name = `atoll-live ${base} ${person}`;
+  const name = `atoll-live ${base} ${user}`;
   const channel = openChannel(name);
 
   async function post(route: string, body: unknown, signal: AbortSignal): Promise<Response> {
@@ -74,7 +74,7 @@ function openChannel(name: string): BroadcastChannel | undefined {
   try {
     return indexedDB && navigator.locks && new BroadcastChannel(name);
   } catch {
-    // A server has no `indexedDB`. Firefox refuses the channel if cookies are blocked.
+    // A server has no `indexedDB`. Firefox rejects the channel if cookies are blocked.
     return undefined;
   }
 }
@@ -99,7 +99,7 @@ function lock(name: string, stealAfterMillis: number): Promise<() => void> {
       // A stolen lock rejects too. That has no effect, because it was granted before.
       navigator.locks.request(name, options, () => new Promise<void>(granted)).catch(failed);
     });
-  // A browser that blocks cookies refuses all locks. The rule `round` keeps a record correct without one.
+  // A browser that blocks cookies rejects all locks. The rule `round` keeps a record correct without one.
   return request({ signal: AbortSignal.timeout(stealAfterMillis) })
     .catch(() => request({ steal: true }))
     .catch(() => () => {});

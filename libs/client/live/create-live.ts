@@ -4,17 +4,17 @@ import { AtollError } from '../errors.js';
 import type { Entity } from './entity.js';
 import type { Environment } from './environment.js';
 import type { List } from './list.js';
-import { Page } from './page.js';
-import type { Live, LiveMembers } from './types.js';
+import { LiveTab } from './live-tab.js';
+import type { Live, LiveApi } from './types.js';
 import type { ListQuery } from './wire.js';
 
 /** Where a live object belongs. Live texts need it. */
-export const origins = new WeakMap<object, { readonly page: Page; readonly entity: EntityRef }>();
+export const origins = new WeakMap<object, { readonly tab: LiveTab; readonly entity: EntityRef }>();
 
-/** `connectLive` in any environment. @throws AtollError `invalid_request` without a person */
-export function createLive<D = unknown>(environment: Environment, person: string | number): Live<D> {
-  const page = new Page(environment, checkedId('person', person));
-  // They look their entity or list up for each call, because the page forgets idle ones.
+/** `connectLive` in any environment. @throws AtollError `invalid_request` without a user */
+export function createLive<S = unknown>(environment: Environment, user: string | number): Live<S> {
+  const tab = new LiveTab(environment, checkedId('user', user));
+  // They look their entity or list up for each call, because the tab forgets idle ones.
   const handles = new WeakMap<Entity | List, object>();
   const handleOf = (target: Entity | List, create: () => object): object => {
     if (!handles.has(target)) handles.set(target, create());
@@ -23,60 +23,60 @@ export function createLive<D = unknown>(environment: Environment, person: string
   const entities = (type: string): unknown => {
     const object = (id: string): object => {
       const entity = { type, id: checkedId(`the id of a ${type}`, id) };
-      return handleOf(page.entity(entity), () => createObject(page, entity));
+      return handleOf(tab.entity(entity), () => createObject(tab, entity));
     };
     const list = (index: string, { where, range, order, limit }: Partial<ListQuery> = {}): object => {
       const query = copyOfJson({ type, index, where, range, order, limit });
-      return handleOf(page.list(query), () => createList(page, query));
+      return handleOf(tab.list(query), () => createList(tab, query));
     };
     return Object.assign(object, { list });
   };
-  const members: LiveMembers<unknown> = {
-    subscribe: (listener) => page.subscribe(page.snapshots, listener),
-    current: () => page.snapshots.current(),
+  const api: LiveApi<unknown> = {
+    subscribe: (listener) => tab.subscribe(tab.snapshots, listener),
+    current: () => tab.snapshots.current(),
     entities: entities as never,
-    saved: () => page.saved(),
-    clear: () => page.clear(),
-    close: () => page.close(),
+    saved: () => tab.saved(),
+    clear: () => tab.clear(),
+    close: () => tab.close(),
   };
-  return new Proxy(members, {
+  return new Proxy(api, {
     // `await` looks for `then`, and `JSON.stringify` for `toJSON`.
     get: (target, name) =>
       typeof name === 'symbol' || name in target || name === 'then' || name === 'toJSON'
         ? Reflect.get(target, name)
         : entities(name),
-  }) as unknown as Live<D>;
+  }) as unknown as Live<S>;
 }
 
-function createObject(page: Page, entity: EntityRef): object {
+function createObject(tab: LiveTab, entity: EntityRef): object {
   const change = (kind: 'update' | 'delete', operations: readonly FieldOperation[]): void => {
-    page.resume();
-    page.entity(entity).change({ kind, operations });
+    tab.resume();
+    tab.entity(entity).change({ kind, operations });
   };
   const object = {
     subscribe(listener: () => void) {
-      const target = page.entity(entity);
-      const stop = page.subscribe(target.snapshots, listener);
+      const target = tab.entity(entity);
+      const stop = tab.subscribe(target.snapshots, listener);
       if (!target.isRead) target.read();
       return stop;
     },
-    current: () => page.entity(entity).snapshots.current(),
+    current: () => tab.entity(entity).snapshots.current(),
     change: (operations: unknown) => change('update', checkedOperations(operations)),
     delete: () => change('delete', []),
     async saved() {
-      page.resume();
-      return page.entity(entity).saved();
+      tab.resume();
+      return tab.entity(entity).saved();
     },
   };
-  origins.set(object, { page, entity });
+  origins.set(object, { tab, entity });
   return object;
 }
 
-function createList(page: Page, query: ListQuery): object {
+function createList(tab: LiveTab, query: ListQuery): object {
   return {
-    subscribe: (listener: () => void) => page.subscribe(page.list(query).snapshots, listener),
-    current: () => page.list(query).snapshots.current(),
-    loadMore: () => page.list(query).loadMore(),
+    subscribe: (listener: () => void) => tab.subscribe(tab.list(query).snapshots, listener),
+    current: () => tab.list(query).snapshots.current(),
+    loadMore: () => tab.list(query).loadMore(),
   };
 }
 

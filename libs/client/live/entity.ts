@@ -18,14 +18,14 @@ import {
 } from './record.js';
 import { begin, behindMillisMax, finish, type Round } from './round.js';
 import { isDenial, type Stream, type Watcher } from './stream.js';
-import type { LiveState, ObjectSnapshot, Refusal, Saved } from './types.js';
+import type { LiveState, ObjectSnapshot, ChangeRejection, Saved } from './types.js';
 import { covers, isEqual, share, union } from './values.js';
 import type { WatchEvent } from './wire.js';
 
 /** What the entities and lists of one tab share. */
 export interface Tab {
   readonly environment: Environment;
-  readonly person: string;
+  readonly user: string;
   readonly stream: Stream;
   /** The state that applies to everything, if there is one. */
   readonly problem: 'denied' | 'offline' | undefined;
@@ -76,7 +76,7 @@ export class Entity implements Watcher {
   isRead = false;
   value: JsonObject | null | undefined;
   pending = 0;
-  refusals: readonly Refusal[] = [];
+  rejections: readonly ChangeRejection[] = [];
   isSending = false;
 
   readonly #tab: Tab;
@@ -87,7 +87,7 @@ export class Entity implements Watcher {
   #waiters: (() => boolean)[] = [];
   /** The version that the stream has reported. */
   #heard: Seen | undefined;
-  /** Heartbeats since which `heard` lacks a part of the page's version. */
+  /** Heartbeats since which `heard` is missing a part of the tab's version. */
   #laggingHeartbeats = 0;
   /** Counts the reasons to ask that the record does not show. A response answers those before its request. */
   #questions = 0;
@@ -95,7 +95,7 @@ export class Entity implements Watcher {
   /** Between requests, and after a failure. */
   readonly #rest: Pause;
   #failures = 0;
-  /** After a response that did not help. A notice or a new change ends it. */
+  /** After a response that did not help. A notification or a new change ends it. */
   readonly #stall: Pause;
   #stalls = 0;
   /** For a region that is behind. It is a timer, because the clock of the device can jump. */
@@ -119,7 +119,7 @@ export class Entity implements Watcher {
   /** True if the tab can forget this object. */
   get isIdle(): boolean {
     const isBusy = this.isSending || this.#transactionCount > 0 || this.#waiters.length > 0;
-    return !isBusy && !this.isObserved && this.pending === 0 && this.refusals.length === 0;
+    return !isBusy && !this.isObserved && this.pending === 0 && this.rejections.length === 0;
   }
 
   get isDue(): boolean {
@@ -174,7 +174,7 @@ export class Entity implements Watcher {
     });
     if (stops !== this.#tab.stops)
       throw new AtollError('unavailable', 'clear() or close() was called first', { retryable: false });
-    return { session: this.record.session, refusals: this.refusals };
+    return { session: this.record.session, rejections: this.rejections };
   }
 
   /** Stores the additions, and reads the record again. */
@@ -195,7 +195,7 @@ export class Entity implements Watcher {
     this.read();
   }
 
-  /** Makes the page ask, although the record gives no reason. */
+  /** Makes the tab ask, although the record gives no reason. */
   ask(): void {
     this.#questions += 1;
   }
@@ -215,7 +215,7 @@ export class Entity implements Watcher {
     this.#heard = undefined;
   }
 
-  /** A notice can come after the response for its change. If none comes, the region that stored the change may have failed. */
+  /** A notification can come after the response for its change. If none comes, the region that stored the change may have failed. */
   onHeartbeat(): void {
     const isLagging = this.#heard !== undefined && !covers(this.#heard, this.record.seen);
     this.#laggingHeartbeats = isLagging ? this.#laggingHeartbeats + 1 : 0;
@@ -248,7 +248,7 @@ export class Entity implements Watcher {
       await this.#exchange(stops);
       this.#failures = 0;
     } catch {
-      // The stream tells the person about the network, and `transact` has reported errors of the store.
+      // The stream tells the user about the network, and `transact` has reported errors of the store.
       if (stops === this.#tab.stops) this.#rest.backOff((this.#failures += 1));
     } finally {
       release?.();
@@ -257,7 +257,7 @@ export class Entity implements Watcher {
     }
   }
 
-  /** @throws if the request has to be repeated after a backoff */
+  /** @throws if the request has to be retried after a backoff */
   async #exchange(stops: number): Promise<void> {
     const tab = this.#tab;
     const questions = this.#questions;
@@ -282,11 +282,11 @@ export class Entity implements Watcher {
     const millis = Math.min(requestMillisMax, requestMillisMin * 2 ** this.#failures);
     const cancel = environment.after(millis, () => timeout.abort());
     const response = await environment
-      .sync({ person: tab.person, ...sent.request }, timeout.signal)
+      .sync({ user: tab.user, ...sent.request }, timeout.signal)
       .finally(cancel);
     if (stops !== tab.stops) return;
 
-    const { refusals, changesMax } = this.record;
+    const { rejections, changesMax } = this.record;
     let counts = false;
     await this.#transact((record) => {
       counts = record.round === sent.name;
@@ -297,11 +297,11 @@ export class Entity implements Watcher {
     const outcomes = 'outcomes' in response ? response.outcomes : [];
     const hasProgress =
       outcomes.some((outcome) => 'dot' in outcome) ||
-      this.record.refusals.length > refusals.length ||
+      this.record.rejections.length > rejections.length ||
       this.record.changesMax !== changesMax;
     if ('status' in response && isDenial(response.status)) stream.fail('denied');
     const hasFailed = 'status' in response || outcomes.some((outcome) => 'failed' in outcome);
-    if (!counts || (hasFailed && !hasProgress)) throw new Error('the request has to be repeated');
+    if (!counts || (hasFailed && !hasProgress)) throw new Error('the request has to be retried');
 
     const { isBehind } = this.record;
     this.#rest.start(isBehind ? behindIntervalMillis : requestIntervalMillis);
@@ -309,7 +309,7 @@ export class Entity implements Watcher {
     else this.#stall.backOff((this.#stalls += 1));
   }
 
-  /** The stream may come from a region that lacks the page's changes, or a right may have been given back. */
+  /** The stream may come from a region that does not have the tab's changes, or a permission may have been granted again. */
   #askIfRecordIsAhead(): void {
     const heard = this.#heard;
     const { record } = this;
@@ -325,7 +325,7 @@ export class Entity implements Watcher {
     if (record.denied !== undefined) return false;
     if (!this.isObserved) return false;
     if (record.isBehind) return true;
-    // `notice`
+    // `notification`
     if (record.value === undefined || (heard && !covers(record.seen, heard))) return true;
     return [...this.textReaders].some(({ field }) => {
       const text = record.texts[field];
@@ -405,11 +405,11 @@ export class Entity implements Watcher {
   }
 
   #show(record: EntityRecord, value: JsonObject | null | undefined): void {
-    if (!isEqual(this.record.refusals, record.refusals))
-      this.refusals = record.refusals.map((refusal) => ({
-        ...refusal,
+    if (!isEqual(this.record.rejections, record.rejections))
+      this.rejections = record.rejections.map((rejection) => ({
+        ...rejection,
         entity: this.watched,
-        dismiss: () => this.#dismiss(refusal.id),
+        dismiss: () => this.#dismiss(rejection.id),
       }));
     this.record = record;
     this.value = share(this.value, value);
@@ -418,14 +418,14 @@ export class Entity implements Watcher {
 
   #dismiss(id: string): void {
     const without = (record: EntityRecord): EntityRecord =>
-      record.refusals.some((one) => one.id === id)
-        ? { ...record, refusals: record.refusals.filter((one) => one.id !== id) }
+      record.rejections.some((one) => one.id === id)
+        ? { ...record, rejections: record.rejections.filter((one) => one.id !== id) }
         : record;
     this.#transact(without).catch(() => undefined);
   }
 
   #snapshot(): ObjectSnapshot<JsonObject> {
-    const { value, state, pending, refusals, record } = this;
-    return { value, state, pending, refusals, conflicts: record.conflicts, reason: record.denied };
+    const { value, state, pending, rejections, record } = this;
+    return { value, state, pending, rejections, conflicts: record.conflicts, reason: record.denied };
   }
 }

@@ -9,7 +9,7 @@ export interface HttpFailure {
 /** Tells other tabs to read a record again, or that all records were deleted. */
 export type TabMessage = { readonly changed: string } | { readonly isCleared: true };
 
-/** The records of one person, shared by all tabs. Transactions are atomic, and those of one tab end in the order of the calls. */
+/** The records of one user, shared by all tabs. Transactions are atomic, and those of one tab end in the order of the calls. */
 export interface RecordStore {
   /** False if the records end with the tab. */
   isDurable(): boolean;
@@ -28,7 +28,7 @@ export interface RecordStore {
   clear(): Promise<void>;
 }
 
-/** Everything outside the page, for one tab and person. `browser.ts` has the real one; a simulation gives its own. */
+/** Everything outside the browser client, for one tab and user. `browser.ts` has the real one; a simulation gives its own. */
 export interface Environment {
   /** Rejects if no response arrives, and at once after `signal`. */
   sync(request: SyncRequest, signal: AbortSignal): Promise<SyncResponse | HttpFailure>;

@@ -1,4 +1,4 @@
-/** `@atoll/client/live`: live objects and lists for a page. docs/guides/browsers.md explains them. */
+/** `@atoll/client/live`: live objects and lists for a browser. docs/guides/browsers.md explains them. */
 import { createBrowserEnvironment, type LiveOptions } from './browser.js';
 import { createLive } from './create-live.js';
 import type { Live } from './types.js';
@@ -9,11 +9,11 @@ export type { Subscribable } from './observable.js';
 export type * from './types.js';
 
 /**
- * Connects a page to the `LiveController` of its service, and sends the changes that earlier pages have left. `D` is the type of the
- * declaration: `connectLive<typeof declaration>(…)`. Call it once for each person. In server-side rendering it sends nothing.
+ * Connects a tab to the `LiveController` of its service, and sends the changes that earlier tabs have left. `S` is the type of the
+ * schema: `connectLive<typeof schema>(…)`. Call it once for each user. In server-side rendering it sends nothing.
  *
- * @throws AtollError `invalid_request` without a person
+ * @throws AtollError `invalid_request` without a user
  */
-export function connectLive<D = unknown>(options: LiveOptions): Live<D> {
-  return createLive(createBrowserEnvironment(options), options.person);
+export function connectLive<S = unknown>(options: LiveOptions): Live<S> {
+  return createLive(createBrowserEnvironment(options), options.user);
 }

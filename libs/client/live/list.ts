@@ -68,7 +68,7 @@ export class List implements Watcher {
     this.result = this.#denied = undefined;
   }
 
-  /** The live object, if it has to replace the row: the row may contain its pending changes already, or lack its saved ones. */
+  /** The live object, if it has to replace the row: the row may contain its pending changes already, or be missing its saved ones. */
   #objectOf({ id, seen }: ListRow): Entity | undefined {
     const entity = this.entityOf({ type: this.watched.type, id });
     if (entity?.record.value === undefined) return undefined;

@@ -4,7 +4,7 @@
  */
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
-import { memberOf } from './values.js';
+import { propertyOf } from './values.js';
 import type { FieldDescriptions, SyncChange } from './wire.js';
 
 /** The description of a merge policy. */
@@ -38,7 +38,10 @@ export function targetOf(fields: FieldDescriptions | undefined, outer: FieldOper
 }
 
 export function valueAt(value: Json | undefined, path: readonly string[]): Json {
-  return path.reduce<Json>((outer, key) => memberOf(outer as JsonObject | null, key) ?? null, value ?? null);
+  return path.reduce<Json>(
+    (outer, key) => propertyOf(outer as JsonObject | null, key) ?? null,
+    value ?? null,
+  );
 }
 
 /** The value after a change; `null` if the entity does not exist. An operation without a preview changes nothing. */
@@ -62,7 +65,7 @@ export function preview(
 }
 
 function policyOf(fields: FieldDescriptions | undefined, field: string): Policy | undefined {
-  return memberOf(fields, field)?.policy as Policy | undefined;
+  return propertyOf(fields, field)?.policy as Policy | undefined;
 }
 
 /** Such an operation creates neither an entity nor the key of a map. */
@@ -149,7 +152,7 @@ function withElement(elements: readonly Json[], element: Json): readonly Json[] 
 
 function applyAtKey(inner: Policy, map: JsonObject, { key, then }: JsonObject): Json | undefined {
   if (typeof key !== 'string' || !then) return undefined;
-  const entry = memberOf(map, key);
+  const entry = propertyOf(map, key);
   const next = apply(inner, entry ?? initialOf(inner), then as JsonObject);
   if (next === undefined) return undefined;
   return entry === undefined && onlyRemoves(then as JsonObject) ? map : { ...map, [key]: next };

@@ -1,10 +1,10 @@
 /**
- * What all tabs of a person store about one entity, and how a new change enters it. `round.ts` takes the changes from there.
+ * What all tabs of a user store about one entity, and how a new change enters it. `round.ts` takes the changes from there.
  *
  * ```
  * waiting ──key──▶ unanswered ──dot──▶ stored ──value taken──▶ kept (the last 100; not pending)
  *                    │     ▲                                     │
- *                 refusal  └──────── the region lacks it ────────┘
+ *                rejection  └────── missing in the region ──────┘
  * ```
  *
  * All functions are pure. The names in backticks before comments are those of the rules in ADR 0034.
@@ -19,9 +19,9 @@ export interface Edit extends Pick<SyncChange, 'kind' | 'operations'> {
 }
 
 export interface Change extends Edit {
-  /** The version at which the page last showed the fields of the change without a pending change. */
+  /** The version at which the browser last showed the fields of the change without a pending change. */
   readonly seen: Seen;
-  /** The values that the person saw where the change writes multi-value fields. */
+  /** The values that the user saw where the change writes multi-value fields. */
   readonly saw: readonly Json[];
   /** Absent while the change is waiting. With a key, the content does not change: it is part of the mutation id. */
   readonly key?: string | undefined;
@@ -29,20 +29,20 @@ export interface Change extends Edit {
   /** Attempts that may have stored it. */
   readonly tries: number;
   readonly dot?: { readonly actor: string; readonly seq: number } | undefined;
-  /** True if a fresh region has lacked what the change is based on. */
-  readonly hasLacked?: boolean;
+  /** True if a fresh region was missing what the change is based on. */
+  readonly wasDependencyMissing?: boolean;
   /** True if `value` of the record contains the change. */
   readonly isInValue?: boolean;
 }
 
-export interface StoredRefusal extends Edit {
-  /** For the person. */
+export interface StoredRejection extends Edit {
+  /** For the user. */
   readonly reason: string;
   /** `permission_denied` for a rule of the service, `erased` after an erasure; otherwise a code of docs/reference/errors.md. */
   readonly code: string;
   /** True if an earlier attempt may have stored the change. The value shows whether it did. */
   readonly isUndecided: boolean;
-  /** For edits of a live text: the whole text as the person had it. */
+  /** For edits of a live text: the whole text as the user had it. */
   readonly text?: string | undefined;
 }
 
@@ -63,18 +63,18 @@ export interface EntityRecord extends EntityRef {
   readonly conflicts: readonly string[];
   readonly fields?: FieldDescriptions | undefined;
   readonly session?: string | undefined;
-  /** What a region must have to execute changes. It covers `seen` and all dots, unless the page continues behind. */
+  /** What a region must have to execute changes. It covers `seen` and all dots, unless the browser continues behind. */
   readonly after: Seen;
   /** True if the last region did not cover `after`. */
   readonly isBehind?: boolean;
-  /** Why the service refuses to read the entity. */
+  /** Why the service rejects reads of the entity. */
   readonly denied?: string | undefined;
   /** Names the latest request. */
   readonly round?: string | undefined;
-  /** Limits the changes of a request, after the service refused one as a whole. */
+  /** Limits the changes of a request, after the service rejected one as a whole. */
   readonly changesMax?: number | undefined;
   readonly changes: readonly Change[];
-  readonly refusals: readonly StoredRefusal[];
+  readonly rejections: readonly StoredRejection[];
   readonly texts: Readonly<Record<string, ConfirmedText>>;
   /** By text field: how often its `Y.Doc` had to be replaced. */
   readonly resets: Readonly<Record<string, number>>;
@@ -89,7 +89,7 @@ export interface TextCodec {
   load(
     updates: readonly string[],
   ): Pick<ConfirmedText, 'document' | 'stateVector'> & { readonly text: string };
-  /** What the state vector lacks of the document; `undefined` if that is nothing, or if only a region may write it. */
+  /** What the state vector is missing of the document; `undefined` if that is nothing, or if only a region may write it. */
   relay(document: string, stateVector: string): string | undefined;
 }
 
@@ -104,8 +104,8 @@ export interface Addition {
     { readonly resets: number | undefined; readonly text: { toString(): string } } | undefined;
 }
 
-/** An application that never dismisses refusals must not fill the store. */
-const refusalsMax = 1_000;
+/** An application that never dismisses rejections must not fill the store. */
+const rejectionsMax = 1_000;
 /** In base64 characters. A merged update has to fit into a request. */
 const mergedUpdateLengthMax = 32_768;
 
@@ -118,14 +118,14 @@ export function emptyRecord({ type, id }: EntityRef): EntityRecord {
     conflicts: [],
     after: {},
     changes: [],
-    refusals: [],
+    rejections: [],
     texts: {},
     resets: {},
     usedMillis: 0,
   };
 }
 
-/** Without values, changes and refusals. @param texts has the names of the fields whose `Y.Doc` is replaced */
+/** Without values, changes and rejections. @param texts has the names of the fields whose `Y.Doc` is replaced */
 export function cleared(record: EntityRecord, texts: object = record.texts): EntityRecord {
   const resets = { ...record.resets };
   for (const field in texts) resets[field] = (resets[field] ?? 0) + 1;
@@ -136,9 +136,9 @@ export function isPending({ dot, isInValue }: Change): boolean {
   return dot === undefined || !isInValue;
 }
 
-/** True if deleting the record loses nothing that the person made. */
-export function isDisposable({ changes, refusals }: EntityRecord): boolean {
-  return refusals.length === 0 && !changes.some(isPending);
+/** True if deleting the record loses nothing that the user made. */
+export function isDisposable({ changes, rejections }: EntityRecord): boolean {
+  return rejections.length === 0 && !changes.some(isPending);
 }
 
 /** The field and the Yjs update, if the change is an edit of a live text. */
@@ -166,7 +166,7 @@ export function replacedValues(
     .map(({ path }) => valueAt(value, path));
 }
 
-/** @param shown the value that the person saw */
+/** @param shown the value that the user saw */
 export function createChange(record: EntityRecord, shown: Json | undefined, edit: Edit): Change {
   const { id, kind, operations } = edit;
   const sharesField = (other: Edit): boolean =>
@@ -206,14 +206,14 @@ export function add(stored: EntityRecord, addition: Addition, codec?: TextCodec)
   if (origin?.resets !== undefined && origin.resets !== (record.resets[field] ?? 0)) {
     const { id, kind, operations } = change;
     const reason = 'The text was reset before this edit was saved.';
-    const refusal = { id, kind, operations, reason, code: 'precondition_failed', isUndecided: false };
-    return withRefusal(record, { ...refusal, text: origin.text.toString() });
+    const rejection = { id, kind, operations, reason, code: 'precondition_failed', isUndecided: false };
+    return withRejection(record, { ...rejection, text: origin.text.toString() });
   }
   return { ...record, changes: enqueue(record, change, origin && codec) };
 }
 
-export function withRefusal(record: EntityRecord, refusal: StoredRefusal): EntityRecord {
-  return { ...record, refusals: [...record.refusals, refusal].slice(-refusalsMax) };
+export function withRejection(record: EntityRecord, rejection: StoredRejection): EntityRecord {
+  return { ...record, rejections: [...record.rejections, rejection].slice(-rejectionsMax) };
 }
 
 /** Appends a change. An earlier one that writes the same places is merged into it, if only other such writes wait between them. */

@@ -14,10 +14,10 @@ import {
   replacedValues,
   shownValue,
   textUpdateOf,
-  withRefusal,
+  withRejection,
   type Change,
   type EntityRecord,
-  type StoredRefusal,
+  type StoredRejection,
   type TextCodec,
 } from './record.js';
 import { covers, intersection, isEqual } from './values.js';
@@ -33,7 +33,7 @@ import {
 
 export interface Round {
   readonly name: string;
-  readonly request: Omit<SyncRequest, 'person'>;
+  readonly request: Omit<SyncRequest, 'user'>;
 }
 
 export interface RoundStart {
@@ -50,9 +50,9 @@ export interface RoundEnd {
   readonly codec: TextCodec | undefined;
 }
 
-type Reason = Pick<StoredRefusal, 'reason' | 'code'>;
+type Reason = Pick<StoredRejection, 'reason' | 'code'>;
 
-/** How long a page waits for a region that is behind. A region that is staler than this may lack changes that still exist. */
+/** How long a browser waits for a region that is behind. A region that is staler than this may be missing changes that still exist. */
 export const behindMillisMax = 5_000;
 const requestBytesMax = 65_536;
 const keptMax = 100;
@@ -70,7 +70,7 @@ export function begin(record: EntityRecord, start: RoundStart): { record: Entity
   const sent = new Map<Change, Change>();
   const changes: SyncChange[] = [];
   let bytes = 0;
-  // Without the description, the page cannot tell which changes need `observed`.
+  // Without the description, the browser cannot tell which changes need `observed`.
   for (const change of fields ? record.changes : []) {
     if (change.dot) continue;
     const { kind, operations } = change;
@@ -107,7 +107,7 @@ function isBasedOnRead(record: EntityRecord, change: Change): boolean {
   return hasSplice(record, change) || replacedValues(record.fields, null, change.operations).length > 0;
 }
 
-/** `observed`: the present version only if the fields still have the values that the person replaced. */
+/** `observed`: the present version only if the fields still have the values that the user replaced. */
 function observedBy(record: EntityRecord, change: Change): Change['seen'] {
   const present = replacedValues(record.fields, record.value, change.operations);
   return !hasSplice(record, change) && isEqual(present, change.saw) ? record.seen : change.seen;
@@ -133,7 +133,7 @@ export function finish(
     return {
       ...cleared(record, record.fields),
       after: response.erased,
-      refusals: isDisposable(record) ? [] : [response.refusal],
+      rejections: isDisposable(record) ? [] : [response.rejection],
     };
   if ('denied' in response) return afterDenial(withAttempts(record, round, []), response.denied, end);
 
@@ -142,10 +142,11 @@ export function finish(
     // `after`, `wait`
     if (!end.hasWaited) return { ...next, isBehind: true };
     // `resend`
-    const isLacking = ({ dot }: Change): boolean => !!dot && !covers(response.seen, { [dot.actor]: dot.seq });
+    const isMissingInRegion = ({ dot }: Change): boolean =>
+      !!dot && !covers(response.seen, { [dot.actor]: dot.seq });
     next = {
       ...next,
-      changes: next.changes.map((one) => (isLacking(one) ? { ...one, dot: undefined } : one)),
+      changes: next.changes.map((one) => (isMissingInRegion(one) ? { ...one, dot: undefined } : one)),
     };
   }
   next = { ...next, after: response.seen, isBehind: false, denied: undefined };
@@ -168,7 +169,7 @@ function withAttempts(
     if (at === undefined) return change;
     const outcome = outcomes[at];
     if (outcome && 'dot' in outcome) return { ...change, dot: outcome.dot };
-    const mayBeStored = outcome && ('failed' in outcome || ('refused' in outcome && outcome.isUndecided));
+    const mayBeStored = outcome && ('failed' in outcome || ('rejected' in outcome && outcome.isUndecided));
     return mayBeStored ? change : { ...change, tries: change.tries - 1 };
   });
   return { ...record, changes };
@@ -209,7 +210,7 @@ function withTexts(
     if (codec === undefined) break;
     const own = texts[field];
     const merged = codec.load(own ? [own.document, update] : [update]);
-    // `hash`. A stale region may only lack what it will receive.
+    // `hash`. A stale region may only be missing what it will receive.
     const mayReplace =
       request.texts?.[field] === noStateVector && isFresh(response) && !record.changes.some(isPending);
     const { text, ...document } =
@@ -232,19 +233,24 @@ function afterOutcomes(
   const outcome = response.outcomes[at];
   const change = outcome && record.changes.find(({ key }) => key === request.changes[at]?.key);
   if (!outcome || !change) return record;
-  if ('lacks' in outcome) return afterLack(record, change, response, end);
-  if (!('refused' in outcome)) return record;
+  if ('missingDependency' in outcome) return afterMissingDependency(record, change, response, end);
+  if (!('rejected' in outcome)) return record;
   // A new key cannot store it twice: no attempt was executed, or it is a Yjs update, which is idempotent.
   if (outcome.code === 'mutation_expired' && (change.tries === 0 || textUpdateOf(change)))
     return replace(record, change, { ...change, key: undefined });
-  return refuse(record, change, { reason: outcome.refused, code: outcome.code }, end);
+  return reject(record, change, { reason: outcome.rejected, code: outcome.code }, end);
 }
 
 /**
- * The page continues in a region that lacks what the change is based on. The page has waited for 5 s. So if the region is fresh, no
- * region will ever have it: it was lost with a database, together with every copy of this change.
+ * The browser continues in a region that does not have what the change is based on. The browser has waited for 5 s. So if the region is fresh, no
+ * region will ever have it: it was lost with a database, together with every stored attempt of this change.
  */
-function afterLack(record: EntityRecord, change: Change, response: SyncResult, end: RoundEnd): EntityRecord {
+function afterMissingDependency(
+  record: EntityRecord,
+  change: Change,
+  response: SyncResult,
+  end: RoundEnd,
+): EntityRecord {
   const isLost = isFresh(response);
   const { observed } = change;
   const field = textUpdateOf(change)?.field;
@@ -262,13 +268,14 @@ function afterLack(record: EntityRecord, change: Change, response: SyncResult, e
   } else if (observed && covers(response.seen, observed)) {
     return record;
   } else if (observed && !hasSplice(record, change)) {
-    // A lower version replaces fewer values. It also gives another mutation id, so no copy of the change may exist.
+    // A lower version replaces fewer values. It also gives another mutation id, so no attempt of the change may be stored.
     const lowered = { ...change, observed: intersection(observed, response.seen) };
     return change.tries === 0 || isLost ? replace(record, change, lowered) : record;
   }
   // The region may have caught up between the change and the read. So only the second such response decides.
-  if (!isLost || !change.hasLacked) return replace(record, change, { ...change, hasLacked: isLost });
-  return refuse(
+  if (!isLost || !change.wasDependencyMissing)
+    return replace(record, change, { ...change, wasDependencyMissing: isLost });
+  return reject(
     record,
     change,
     { reason: 'This edit is based on text that was lost.', code: 'precondition_failed' },
@@ -287,42 +294,42 @@ function afterStatus(record: EntityRecord, round: Round, status: number, end: Ro
     status === 413
       ? { reason: 'The change is too large.', code: 'too_large' }
       : { reason: 'The change is malformed.', code: 'invalid_request' };
-  return refuse({ ...next, changesMax: undefined }, first, reason, end);
+  return reject({ ...next, changesMax: undefined }, first, reason, end);
 }
 
-/** Refuses all changes that are not stored, and removes everything that was read. */
+/** Rejects all changes that are not stored, and removes everything that was read. */
 function afterDenial(record: EntityRecord, denied: string, end: RoundEnd): EntityRecord {
   let next = record;
   for (const change of record.changes)
     if (!change.dot && next.changes.includes(change))
-      next = refuse(next, change, { reason: denied, code: 'permission_denied' }, end);
-  return { ...cleared(next), refusals: next.refusals, denied };
+      next = reject(next, change, { reason: denied, code: 'permission_denied' }, end);
+  return { ...cleared(next), rejections: next.rejections, denied };
 }
 
 function replace(record: EntityRecord, change: Change, ...others: readonly Change[]): EntityRecord {
   return { ...record, changes: record.changes.flatMap((one) => (one === change ? others : [one])) };
 }
 
-function refuse(record: EntityRecord, change: Change, reason: Reason, { codec }: RoundEnd): EntityRecord {
+function reject(record: EntityRecord, change: Change, reason: Reason, { codec }: RoundEnd): EntityRecord {
   // `reset`: Yjs cannot take one update back, and later ones refer to it.
   const field = change.isInValue ? undefined : textUpdateOf(change)?.field;
   const isOfText = (one: Change): boolean => field !== undefined && textUpdateOf(one)?.field === field;
   const later = record.changes.slice(record.changes.indexOf(change) + 1);
-  const refused = [change, ...later.filter((one) => isOfText(one) && !one.dot && !one.isInValue)];
-  const refusal = {
+  const rejected = [change, ...later.filter((one) => isOfText(one) && !one.dot && !one.isInValue)];
+  const rejection = {
     id: change.id,
     kind: change.kind,
-    operations: refused.flatMap(({ operations }) => operations),
+    operations: rejected.flatMap(({ operations }) => operations),
     ...reason,
     // `tries`
-    isUndecided: refused.some(({ tries }) => tries > 0),
+    isUndecided: rejected.some(({ tries }) => tries > 0),
   };
-  const next = { ...record, changes: record.changes.filter((one) => !refused.includes(one)) };
-  if (field === undefined) return withRefusal(next, refusal);
+  const next = { ...record, changes: record.changes.filter((one) => !rejected.includes(one)) };
+  if (field === undefined) return withRejection(next, rejection);
   const updates = record.changes.filter(isOfText).map((one) => textUpdateOf(one)?.update);
   const text = codec?.load(
     [record.texts[field]?.document, ...updates].filter((one) => one !== undefined),
   ).text;
   const resets = { ...record.resets, [field]: (record.resets[field] ?? 0) + 1 };
-  return withRefusal({ ...next, resets }, { ...refusal, text });
+  return withRejection({ ...next, resets }, { ...rejection, text });
 }

@@ -15,7 +15,7 @@ export interface Watcher {
 
 export interface StreamOptions {
   readonly environment: Environment;
-  readonly person: string;
+  readonly user: string;
   readonly onHeartbeat: () => void;
   readonly onChange: () => void;
 }
@@ -101,7 +101,7 @@ export class Stream {
   }
 
   async #open(all: readonly Watcher[]): Promise<void> {
-    const { environment, person, onHeartbeat, onChange } = this.options;
+    const { environment, user, onHeartbeat, onChange } = this.options;
     const { signal } = (this.#request = new AbortController());
     this.#watched = all.map(({ watched }) => watched);
     this.#pause.start(openIntervalMillis);
@@ -136,7 +136,7 @@ export class Stream {
       onChange();
     };
     const request = {
-      person,
+      user,
       entities: entities.map(({ watched }) => watched as EntityRef),
       queries: lists.map(({ watched }) => watched as ListQuery),
     };

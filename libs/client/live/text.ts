@@ -6,17 +6,17 @@ import type { EntityOperation } from '@atoll/schema';
 import { AtollError } from '../errors.js';
 import { origins } from './create-live.js';
 import { Observable, type Subscribable } from './observable.js';
-import type { Page } from './page.js';
+import type { LiveTab } from './live-tab.js';
 import { textUpdateOf, type TextCodec } from './record.js';
 import type { LiveObject, SaveStatus } from './types.js';
 
 export interface TextSnapshot extends SaveStatus {
   /**
-   * Edits of it are saved. It is another object after edits were taken back: bind the editor again. Plain text only: a region refuses
+   * Edits of it are saved. It is another object after edits were taken back: bind the editor again. Plain text only: a region rejects
    * formats and embedded objects.
    */
   readonly text: Y.Text;
-  /** False until the browser has the saved text, also while it is offline. Until then, `text` lacks it. */
+  /** False until the browser has the saved text, also while it is offline. Until then, `text` does not have it. */
   readonly isLoaded: boolean;
 }
 
@@ -29,7 +29,7 @@ type TextField<Operation> = Operation extends { readonly op: 'splice'; readonly 
 
 /** The name of the text in the document of a field. */
 const root = 'text';
-/** The client ids of regions start here. A region refuses new characters with such an id from a client. */
+/** The client ids of regions start here. A region rejects new characters with such an id from a client. */
 const regionClientMin = 2 ** 32;
 
 const texts = new WeakMap<object, Map<string, LiveText>>();
@@ -45,9 +45,9 @@ export function liveText<E>(object: LiveObject<E>, field: TextField<EntityOperat
     throw new AtollError('invalid_request', "expected a live object, such as live.note('7')", {
       retryable: false,
     });
-  origin.page.codec = codec;
+  origin.tab.codec = codec;
   const byField = texts.get(object) ?? new Map<string, LiveText>();
-  const text = byField.get(field) ?? new FollowedText(origin.page, origin.entity, field);
+  const text = byField.get(field) ?? new FollowedText(origin.tab, origin.entity, field);
   texts.set(object, byField.set(field, text));
   return text;
 }
@@ -55,7 +55,7 @@ export function liveText<E>(object: LiveObject<E>, field: TextField<EntityOperat
 /** Keeps a `Y.Doc` equal to the confirmed document with the pending updates of all tabs. */
 class FollowedText implements LiveText {
   private text: Y.Text;
-  /** `stops` of the page and `resets` of the record that the document belongs to. `resets` is unknown before the record is read. */
+  /** `stops` of the tab and `resets` of the record that the document belongs to. `resets` is unknown before the record is read. */
   private stops: number;
   private resets: number | undefined;
   /** The updates of the record that the document has. */
@@ -63,19 +63,19 @@ class FollowedText implements LiveText {
   private readonly snapshots = new Observable(() => this.snapshot());
 
   constructor(
-    private readonly page: Page,
+    private readonly tab: LiveTab,
     private readonly entity: EntityRef,
     private readonly field: string,
   ) {
-    this.stops = page.stops;
+    this.stops = tab.stops;
     this.text = this.createText();
   }
 
   readonly current = (): TextSnapshot => this.snapshots.current();
 
   readonly subscribe = (listener: () => void): (() => void) => {
-    const entity = this.page.entity(this.entity);
-    const stop = this.page.subscribe(this.snapshots, listener);
+    const entity = this.tab.entity(this.entity);
+    const stop = this.tab.subscribe(this.snapshots, listener);
     const reader = { field: this.field, snapshots: this.snapshots, onRecord: () => this.follow() };
     entity.textReaders.add(reader);
     entity.read();
@@ -86,22 +86,22 @@ class FollowedText implements LiveText {
   };
 
   private snapshot(): TextSnapshot {
-    const { state, pending, refusals, record } = this.page.entity(this.entity);
+    const { state, pending, rejections, record } = this.tab.entity(this.entity);
     const isLoaded = record.texts[this.field] !== undefined;
     const isLoading = !isLoaded && (state === 'syncing' || state === 'fresh');
-    return { text: this.text, isLoaded, state: isLoading ? 'loading' : state, pending, refusals };
+    return { text: this.text, isLoaded, state: isLoading ? 'loading' : state, pending, rejections };
   }
 
   private follow(): void {
-    const { page, field } = this;
-    const { record } = page.entity(this.entity);
+    const { tab, field } = this;
+    const { record } = tab.entity(this.entity);
     const resets = record.resets[field] ?? 0;
     // `reset`
-    if (this.stops !== page.stops || (this.resets ?? resets) !== resets) {
+    if (this.stops !== tab.stops || (this.resets ?? resets) !== resets) {
       this.text = this.createText();
       this.applied = new Set();
     }
-    [this.stops, this.resets] = [page.stops, resets];
+    [this.stops, this.resets] = [tab.stops, resets];
     const confirmed = record.texts[field];
     // After a replacement by the rule `hash`, kept updates can have what the region has lost.
     const edits = record.changes
@@ -119,15 +119,15 @@ class FollowedText implements LiveText {
 
   private createText(): Y.Text {
     const doc = new Y.Doc();
-    doc.clientID = Math.floor(this.page.environment.random() * regionClientMin);
+    doc.clientID = Math.floor(this.tab.environment.random() * regionClientMin);
     const text = doc.getText(root);
     doc.on('update', (update: Uint8Array, origin: unknown) => {
       if (origin === this) return;
       const operations = [{ field: this.field, op: 'update', update: encodeBase64(update) }];
-      this.page.resume();
-      // An editor that still has a replaced document gets refusals.
-      const resets = text === this.text && this.stops === this.page.stops ? this.resets : -1;
-      this.page.entity(this.entity).change({ kind: 'update', operations }, { resets, text });
+      this.tab.resume();
+      // An editor that still has a replaced document gets rejections.
+      const resets = text === this.text && this.stops === this.tab.stops ? this.resets : -1;
+      this.tab.entity(this.entity).change({ kind: 'update', operations }, { resets, text });
     });
     return text;
   }
@@ -137,7 +137,7 @@ function bytesOf(base64: string): Uint8Array {
   return decodeBase64(base64) ?? new Uint8Array();
 }
 
-/** Skips a malformed update, which only `change` can have added. The region refuses it. */
+/** Skips a malformed update, which only `change` can have added. The region rejects it. */
 function apply(doc: Y.Doc, update: string, origin?: unknown): void {
   const bytes = bytesOf(update);
   if (isWellFormed(bytes)) Y.applyUpdate(doc, bytes, origin);

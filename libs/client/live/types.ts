@@ -2,11 +2,11 @@ import type { EntityRef } from '@atoll/api/types.js';
 import type { Atoll, EntityOperation, EntityValue, IndexName } from '@atoll/schema';
 import type { QueryArguments } from '../session/selection.js';
 import type { Subscribable } from './observable.js';
-import type { StoredRefusal } from './record.js';
+import type { StoredRejection } from './record.js';
 
 /**
  * The first that applies:
- * - `denied`: the person is not signed in, or a rule refuses to read.
+ * - `denied`: the user is not signed in, or a rule rejects the read.
  * - `offline`: the service is out of reach, or the tab is hidden.
  * - `loading`: no value has arrived yet.
  * - `syncing`: changes are pending, or the value may be old.
@@ -15,7 +15,7 @@ import type { StoredRefusal } from './record.js';
 export type LiveState = 'denied' | 'offline' | 'loading' | 'syncing' | 'fresh';
 
 /** A change that was taken back. It stays until it is dismissed, also after a reload. */
-export interface Refusal extends StoredRefusal {
+export interface ChangeRejection extends StoredRejection {
   readonly entity: EntityRef;
   /** Removes it in all tabs. */
   readonly dismiss: () => void;
@@ -25,15 +25,15 @@ export interface SaveStatus {
   readonly state: LiveState;
   /** The number of changes that are not saved yet. */
   readonly pending: number;
-  readonly refusals: readonly Refusal[];
+  readonly rejections: readonly ChangeRejection[];
 }
 
 export interface ObjectSnapshot<Value> extends SaveStatus {
   /** With the pending changes. `null` if the entity does not exist; `undefined` if that is not known. */
   readonly value: Value | null | undefined;
-  /** Ids of open conflicts that a person must resolve. */
+  /** Ids of open conflicts that a user must resolve. */
   readonly conflicts: readonly string[];
-  /** Why the rule `read` refuses. */
+  /** Why the rule `read` rejects the entity. */
   readonly reason: string | undefined;
 }
 
@@ -41,10 +41,10 @@ export interface Saved {
   /** Send it as `Atoll-Session`: the request then sees the changes. `undefined` if the entity was never read. */
   readonly session: string | undefined;
   /** Those of the entity that are not dismissed. */
-  readonly refusals: readonly Refusal[];
+  readonly rejections: readonly ChangeRejection[];
 }
 
-/** One entity. `E` is the declaration of its type. */
+/** One entity. `E` is the schema of its type. */
 export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E>>> {
   /**
    * Shows the operations at once, and saves all or none of them. Creates the entity if it does not exist.
@@ -55,7 +55,7 @@ export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E
   /** @throws AtollError `overloaded`, as `change` does */
   readonly delete: () => void;
   /**
-   * Resolves when all changes that are pending now are saved or refused. It waits while the page is offline.
+   * Resolves when all changes that are pending now are saved or rejected. It waits while the browser is offline.
    *
    * @throws AtollError `unavailable` if `clear` or `close` is called first
    */
@@ -73,7 +73,7 @@ export interface RowsSnapshot<Value> {
   readonly rows: readonly Row<Value>[];
   readonly hasMore: boolean;
   readonly state: LiveState;
-  /** Why the service refuses the query. */
+  /** Why the service rejects the query. */
   readonly reason: string | undefined;
 }
 
@@ -90,20 +90,20 @@ export interface LiveType<E> {
   list<I extends IndexName<E>>(index: I, ...query: QueryArguments<E, I>): LiveRows<EntityValue<E>>;
 }
 
-export interface PageSnapshot extends SaveStatus {
+export interface TabSnapshot extends SaveStatus {
   /** False if pending changes end with the tab: the browser has no IndexedDB or Web Locks, or its storage fails. */
   readonly isDurable: boolean;
 }
 
-type EntitiesOf<D> = D extends Atoll<infer E> ? E : Atoll['entities'];
+type EntitiesOf<S> = S extends Atoll<infer E> ? E : Atoll['entities'];
 
-export interface LiveMembers<D> extends Subscribable<PageSnapshot> {
-  /** For a type whose name is known only at run time, or is that of one of these members. */
-  readonly entities: <T extends keyof EntitiesOf<D> & string>(type: T) => LiveType<EntitiesOf<D>[T]>;
+export interface LiveApi<S> extends Subscribable<TabSnapshot> {
+  /** For a type whose name is known only at run time, or is that of one of these methods and properties. */
+  readonly entities: <T extends keyof EntitiesOf<S> & string>(type: T) => LiveType<EntitiesOf<S>[T]>;
   /** As `saved` of a live object, for all entities. */
   readonly saved: () => Promise<void>;
   /**
-   * For signing out: deletes the person's values, pending changes and refusals in all tabs. They are `denied` and send nothing,
+   * For signing out: deletes the user's values, pending changes and rejections in all tabs. They are `denied` and send nothing,
    * until their next `subscribe`, `change` or `saved`.
    */
   readonly clear: () => Promise<void>;
@@ -111,7 +111,7 @@ export interface LiveMembers<D> extends Subscribable<PageSnapshot> {
   readonly close: () => void;
 }
 
-/** Has one function per entity type of the declaration `D`. */
-export type Live<D = unknown> = LiveMembers<D> & {
-  readonly [T in Exclude<keyof EntitiesOf<D>, keyof LiveMembers<D>>]: LiveType<EntitiesOf<D>[T]>;
+/** Has one function per entity type of the schema `S`. */
+export type Live<S = unknown> = LiveApi<S> & {
+  readonly [T in Exclude<keyof EntitiesOf<S>, keyof LiveApi<S>>]: LiveType<EntitiesOf<S>[T]>;
 };

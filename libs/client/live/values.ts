@@ -1,7 +1,7 @@
 import type { Seen } from '@atoll/api/types.js';
 
-/** The member of an object, but none that it inherits. A key of a map can be `constructor`. */
-export function memberOf<T>(
+/** The property of an object, but none that it inherits. A key of a map can be `constructor`. */
+export function propertyOf<T>(
   object: Readonly<Record<string, T>> | null | undefined,
   key: string,
 ): T | undefined {
@@ -17,7 +17,7 @@ function isData(value: unknown): value is Readonly<Record<string, unknown>> {
 export function share<T>(old: unknown, next: T): T {
   if (old === next || !isData(old) || !isData(next) || Array.isArray(old) !== Array.isArray(next))
     return next;
-  const entries = Object.entries(next).map(([key, one]) => [key, share(memberOf(old, key), one)] as const);
+  const entries = Object.entries(next).map(([key, one]) => [key, share(propertyOf(old, key), one)] as const);
   const isSame =
     entries.length === Object.keys(old).length &&
     entries.every(([key, one]) => Object.hasOwn(old, key) && old[key] === one);

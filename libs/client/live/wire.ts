@@ -1,14 +1,14 @@
 /**
- * What a page and its service send each other: `POST <url>/sync` and `POST <url>/watch`, both with a JSON body. Binary data is base64.
+ * What a browser and its service send each other: `POST <url>/sync` and `POST <url>/watch`, both with a JSON body. Binary data is base64.
  *
- * | status | the page |
+ * | status | the browser |
  * | --- | --- |
- * | 400, 413 | Nothing was executed. It sends fewer changes, and refuses a change that gets this status alone. |
+ * | 400, 413 | Nothing was executed. It sends fewer changes, and rejects a change that gets this status alone. |
  * | 401, 403 | Nothing was executed. It is `denied`, keeps values and changes, and tries again. |
  * | 429 | Nothing was executed. It tries again. |
  * | others, no response | Anything may have been executed. It sends the same changes again. |
  *
- * So a mistake that concerns one entity, list or change is no status: it is `denied` or `refused` in the response.
+ * So a mistake that concerns one entity, list or change is no status: it is `denied` or `rejected` in the response.
  */
 import type {
   EntityQuery,
@@ -25,20 +25,20 @@ export const syncChangesMax = 100;
 export const watchedMax = 100;
 export const heartbeatMillis = 2_000;
 
-/** The fields of a type. The page does not need the `schema` of a policy. */
+/** The fields of a type. The browser does not need the `schema` of a policy. */
 export type FieldDescriptions = EntityTypeDescription['fields'];
 
 export interface SyncRequest extends EntityRef {
-  readonly person: string;
+  readonly user: string;
   /** A region whose version of the entity does not cover this one executes nothing. */
   readonly after: Seen;
   readonly changes: readonly SyncChange[];
-  /** By the name of a text field: the Yjs state vector of the page. */
+  /** By the name of a text field: the Yjs state vector of the browser. */
   readonly texts?: Readonly<Record<string, string>>;
 }
 
 export interface SyncChange {
-  /** `<region>.<uuid version 7>`. The mutation id follows from it, the person, the entity and the other members of this change. */
+  /** `<region>.<uuid version 7>`. The mutation id follows from it, the user, the entity and the other properties of this change. */
   readonly key: string;
   readonly kind: 'update' | 'delete';
   /** Empty for a delete. */
@@ -51,20 +51,20 @@ export type SyncOutcome =
   /** Stored, now or by an earlier attempt. `seen` of the response includes the dot. */
   | { readonly dot: { readonly actor: string; readonly seq: number } }
   | {
-      /** The reason that the person sees. */
-      readonly refused: string;
-      /** The code of the region's error, such as `mutation_expired`; `permission_denied` if a rule refuses. */
+      /** The reason that the user sees. */
+      readonly rejected: string;
+      /** The code of the region's error, such as `mutation_expired`; `permission_denied` if a rule rejects it. */
       readonly code: string;
-      /** True if an attempt of the service got no response before the refusal. */
+      /** True if an attempt of the service got no response before the rejection. */
       readonly isUndecided?: boolean;
     }
   /** The code of an error that can pass. The change may be stored. */
   | { readonly failed: string }
   /**
-   * Not executed, because the region lacks what the change is based on: its version does not cover `observed`, or a text's `update`
+   * Not executed, because the region does not have what the change is based on: its version does not cover `observed`, or a text's `update`
    * got `precondition_failed`. After an attempt of the service without a response, the outcome is `failed` instead.
    */
-  | { readonly lacks: true };
+  | { readonly missingDependency: true };
 
 /** An entity at one version. */
 export interface EntityVersion {
@@ -75,7 +75,7 @@ export interface EntityVersion {
   readonly conflicts: readonly string[];
 }
 
-/** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` can lack the fields in `texts`. */
+/** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` can be missing the fields in `texts`. */
 export interface SyncResult extends EntityVersion {
   /**
    * In the order of the changes. A change without an outcome was not executed. The service stops at the first change that is not
@@ -84,7 +84,7 @@ export interface SyncResult extends EntityVersion {
   readonly outcomes: readonly SyncOutcome[];
   /** True if the region does not cover `after`. It has executed nothing then. */
   readonly isBehind: boolean;
-  /** Of the read. The page learns from it that a version which the region lacks was lost with a database. */
+  /** Of the read. The browser learns from it that a version which the region is missing was lost with a database. */
   readonly stalenessMs: number | null;
   readonly session: string;
   /** Those of the request that are text fields, also if the entity does not exist. */
@@ -93,7 +93,7 @@ export interface SyncResult extends EntityVersion {
 }
 
 export interface TextDifference {
-  /** The Yjs update with what the state vector of the request lacks. */
+  /** The Yjs update with what the state vector of the request is missing. */
   readonly update: string;
   /** Of the region. */
   readonly stateVector: string;
@@ -108,18 +108,18 @@ export function hashOfText(text: string): string {
   return `${text.length}-${(hash >>> 0).toString(36)}`;
 }
 
-/** The rule `read` or `query` refuses, or the type, id or query is invalid. Nothing was executed. The status is 200. */
+/** The rule `read` or `query` rejects the request, or the type, id or query is invalid. Nothing was executed. The status is 200. */
 export interface Denial {
-  /** The reason that the person sees. */
+  /** The reason that the user sees. */
   readonly denied: string;
 }
 
-/** The page has a value or a stored change that was erased. It drops all that it has of the entity. */
+/** The browser has a value or a stored change that was erased. It drops all that it has of the entity. */
 export interface Erasure {
   /** The version of the erasures. */
   readonly erased: Seen;
-  /** Takes the place of all pending changes and refusals, if there are any. */
-  readonly refusal: {
+  /** Takes the place of all pending changes and rejections, if there are any. */
+  readonly rejection: {
     readonly id: string;
     readonly kind: 'update';
     readonly operations: readonly [];
@@ -135,16 +135,16 @@ export interface ListQuery extends Pick<EntityQuery, 'index' | 'where' | 'range'
   readonly type: string;
 }
 
-/** Both lists can be empty: a page needs a heartbeat before it sends changes. */
+/** Both lists can be empty: a browser needs a heartbeat before it sends changes. */
 export interface WatchRequest {
-  readonly person: string;
+  readonly user: string;
   readonly entities: readonly EntityRef[];
   readonly queries?: readonly ListQuery[];
 }
 
-/** Sent at once, and then every `heartbeatMillis`. A page gives up a stream that is silent for 10 s. */
+/** Sent at once, and then every `heartbeatMillis`. A browser gives up a stream that is silent for 10 s. */
 export interface Heartbeat {
-  /** The region that the service uses. The page makes keys from it and `now`. */
+  /** The region that the service uses. The browser makes keys from it and `now`. */
   readonly region: string;
   /** The time of the service, in milliseconds since 1970. */
   readonly now: number;
@@ -153,7 +153,7 @@ export interface Heartbeat {
 }
 
 /** Sent for each entity at the start, also if it does not exist, and then at each change. */
-export interface Notice extends EntityRef {
+export interface VersionNotification extends EntityRef {
   readonly seen: Seen;
 }
 
@@ -176,7 +176,7 @@ export interface ListResult {
 
 /**
  * A server-sent event: one line `data: <JSON>`. The service ends the stream after 60 s, and when a feed continues in another region or
- * database: the first notices of the next stream show a page that this region lacks its changes.
+ * database: the first notifications of the next stream show a browser that this region does not have its changes.
  */
 export type WatchEvent =
-  Heartbeat | Notice | (EntityRef & Denial) | ListResult | (Pick<ListResult, 'query'> & Denial);
+  Heartbeat | VersionNotification | (EntityRef & Denial) | ListResult | (Pick<ListResult, 'query'> & Denial);

@@ -8,7 +8,7 @@ import { ProcessFailed } from './process-failed.js';
 /** No call waits for a probe, so it can be patient. */
 const probeMillisMax = 5_000;
 /**
- * Calls fail after this time without any response. A busy process can be silent for a second. Its calls would then be repeated,
+ * Calls fail after this time without any response. A busy process can be silent for a second. Its calls would then be retried,
  * and forwarded to the same process as long as it has its leases.
  */
 const silenceMillisMax = 2_000;

@@ -40,12 +40,12 @@ function asProcess(id: string, address = ''): RequestListener {
 
 /** @returns a function that reads, and returns the id of the process that has responded */
 async function clientOf(ownerAddress: string, options: Partial<AtollOptions> = {}) {
-  const balancer = await serve(asProcess('balancer', ownerAddress));
-  const regions = { eu: `http://${balancer.address}` };
+  const loadBalancer = await serve(asProcess('loadBalancer', ownerAddress));
+  const regions = { eu: `http://${loadBalancer.address}` };
   const client = connectAtoll({ regions, nearest: 'eu', token: 'secret', connectMillis: 60_000, ...options });
   clients.push(client);
   const carts = client.session().entities('cart' as never);
-  return { balancer, read: async () => (await carts.read('1')).version };
+  return { loadBalancer, read: async () => (await carts.read('1')).version };
 }
 
 describe('a client that is given the address of a process', () => {
@@ -63,7 +63,7 @@ describe('a client that is given the address of a process', () => {
   ])('sends no token to %s at that address', async (_, respond) => {
     const stranger = await serve(respond);
     const { read } = await clientOf(stranger.address);
-    while (stranger.sentTo('/livez').length < 3) expect(await read()).toBe('balancer');
+    while (stranger.sentTo('/livez').length < 3) expect(await read()).toBe('loadBalancer');
     expect(stranger.requests.filter(({ headers }) => 'authorization' in headers)).toEqual([]);
   });
 
@@ -75,7 +75,7 @@ describe('a client that is given the address of a process', () => {
     const before = owner.requests.length;
     respond = asProcess('other');
     await Promise.all(owner.requests.map(({ socket }) => once(socket.end(), 'close')));
-    while (owner.requests.length < before + 2) expect(await read()).toBe('balancer');
+    while (owner.requests.length < before + 2) expect(await read()).toBe('loadBalancer');
     expect(owner.requests.slice(before).map(({ url }) => url)).not.toContain('/v1/entities/cart/1');
   });
 
@@ -83,16 +83,16 @@ describe('a client that is given the address of a process', () => {
     const silent = await serve();
     const { read } = await clientOf(silent.address);
     while (silent.requests.length === 0) await read();
-    expect(await read()).toBe('balancer');
+    expect(await read()).toBe('loadBalancer');
   });
 
-  it('repeats a call at the configured address when the process hangs', async () => {
+  it('retries a call at the configured address when the process hangs', async () => {
     let hangs = false;
     const owner = await serve((request, response) => hangs || asProcess('owner')(request, response));
     const { read } = await clientOf(owner.address, { connectMillis: 100, timeoutMillis: 10_000 });
     await expect.poll(read).toBe('owner');
     hangs = true;
-    expect(await read()).toBe('balancer');
+    expect(await read()).toBe('loadBalancer');
   });
 
   it('leaves a process that is about to stop', async () => {
@@ -104,12 +104,12 @@ describe('a client that is given the address of a process', () => {
     await expect.poll(read).toBe('owner');
     isStopping = true;
     await read();
-    expect(await read()).toBe('balancer');
+    expect(await read()).toBe('loadBalancer');
   });
 
   it('asks for no routes with direct: false', async () => {
-    const { balancer, read } = await clientOf('127.0.0.1:1', { direct: false });
+    const { loadBalancer, read } = await clientOf('127.0.0.1:1', { direct: false });
     for (let reads = 0; reads < 20; reads += 1) await read();
-    expect(balancer.sentTo('/v1/routes')).toEqual([]);
+    expect(loadBalancer.sentTo('/v1/routes')).toEqual([]);
   });
 });

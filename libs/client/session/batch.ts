@@ -1,6 +1,6 @@
 import { batchChangesMax, sessionLengthMax } from '@atoll/api/limits.js';
 import type { BatchChange } from '@atoll/api/types.js';
-import { AtollError, RequestRefused } from '../errors.js';
+import { AtollError, RequestRejected } from '../errors.js';
 import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
 import {
   encodeChange,
@@ -35,7 +35,7 @@ export async function batch(
     const mutationId = context.mutationId(context.nextStep(...subjectOf(encoded)));
     return {
       change: { ...encoded, mutationId, ...(note !== undefined && { note }) },
-      attempts: new WriteAttempts(context.canBeRepeated),
+      attempts: new WriteAttempts(context.canBeRetried),
     };
   });
   for (const request of splitIntoRequests(entries)) {
@@ -50,7 +50,7 @@ export async function batch(
 
 /**
  * A request has at most one change of each entity. Otherwise a region could reject the first change as `overloaded` and accept
- * the second, and the repeated first one would come last.
+ * the second, and the retried first one would come last.
  */
 function splitIntoRequests(entries: readonly Entry[]): readonly (readonly Entry[])[] {
   const requests: Entry[][] = [];
@@ -90,14 +90,14 @@ async function sendChanges(
         if (!isAboutBody(error)) for (const { attempts } of sent) attempts.failed(region.region, error);
         throw error;
       });
-      const errors: RequestRefused[] = [];
+      const errors: RequestRejected[] = [];
       for (const [index, outcome] of result.outcomes.entries()) {
         const entry = sent[index] as Entry;
         if (outcome.ok) {
           entry.outcome = { ok: true, written: writtenOf(outcome.write) };
           continue;
         }
-        const error = new RequestRefused(outcome.error);
+        const error = new RequestRejected(outcome.error);
         entry.attempts.failed(region.region, error);
         if (needsDecision(error)) errors.push(error);
         else entry.outcome = { ok: false, error: entry.attempts.errorFor(error) };
@@ -130,27 +130,27 @@ const bodyCodes: ReadonlySet<string> = new Set([
   'too_large',
 ]);
 
-/** A region refuses a whole request that is too large or has one malformed change. Its halves are then sent one after another. */
+/** A region rejects a whole request that is too large or has one malformed change. Its halves are then sent one after another. */
 export function isAboutBody(error: unknown): boolean {
-  return error instanceof RequestRefused && bodyCodes.has(error.code);
+  return error instanceof RequestRejected && bodyCodes.has(error.code);
 }
 
 /** Whether failover or the session reacts to the error of a change. */
-function needsDecision(error: RequestRefused): boolean {
+function needsDecision(error: RequestRejected): boolean {
   return error.retryable || error.code === 'session_lost_writes' || regionsNamedIn(error).length > 0;
 }
 
 /** The remaining changes are sent together, so one error decides where they go. The strictest one wins. */
-function decidingError(errors: readonly RequestRefused[]): RequestRefused | undefined {
+function decidingError(errors: readonly RequestRejected[]): RequestRejected | undefined {
   const [first] = errors;
   const strictest =
     errors.find(({ code }) => code === 'session_lost_writes') ??
     errors.find(passesInSameRegion) ??
     errors.find(({ retryable }) => retryable);
   if (strictest !== undefined || first === undefined) return strictest;
-  // All changes lack units, which different regions may have.
+  // All changes need more units, which different regions may have.
   const problem = { ...first.problem, regions: [...new Set(errors.flatMap(regionsNamedIn))] };
-  return new RequestRefused(problem);
+  return new RequestRejected(problem);
 }
 
 function notSent(): AtollError {

@@ -39,7 +39,7 @@ export type EntityChange<Type extends string, E> = { readonly type: Type; readon
     >)
 );
 
-/** An `EntityChange` of any declaration. */
+/** An `EntityChange` of any schema. */
 export interface AnyChange extends EntityRef, Conditions, Note {
   readonly create?: unknown;
   readonly change?: unknown;
@@ -54,7 +54,7 @@ export interface Written {
   /** Id of the event, as histories and conflicts show it. After `reserve`, it is the id of the reservation. */
   readonly dot: string;
   /**
-   * False if the entity had the same values before: someone else was first, or there was nothing to do. A repeated request gets
+   * False if the entity had the same values before: someone else was first, or there was nothing to do. A retried request gets
    * the answer of its first attempt. Two regions can both change an eventual type; of a strong type, only one change is the first.
    */
   readonly changed: boolean;
@@ -85,7 +85,7 @@ export function encodeChange(change: AnyChange): EncodedChange {
 
 /**
  * What a change is about, as the name of a step of a request. Changes of several fields and keys can run at the same time, and in
- * another order when the request is repeated.
+ * another order when the request is retried.
  */
 export function subjectOf({ type, id, kind, operations }: EncodedChange): readonly Json[] {
   return [
@@ -100,7 +100,7 @@ export function writtenOf(write: Pick<WriteResult, keyof Written>): Written {
   return { type, id, version, dot, changed, mutationId, replayed, region };
 }
 
-/** See `Session.transact`. It is one command with one mutation id, so it is repeated like a single change. */
+/** See `Session.transact`. It is one command with one mutation id, so it is retried like a single change. */
 export async function transact(
   context: SessionContext,
   changes: readonly AnyChange[],
@@ -109,7 +109,7 @@ export async function transact(
   const encoded = changes.map(encodeChange);
   const [first] = encoded;
   if (first === undefined) return [];
-  // Sorted: a repeated request that lists the changes in another order must not get another id.
+  // Sorted: a retried request that lists the changes in another order must not get another id.
   const subjects = encoded.map((change) => canonicalText(subjectOf(change))).toSorted();
   const mutationId = context.mutationId(context.nextStep('transaction', subjects));
   const result = await context.write(first.type, options, (region, call) =>

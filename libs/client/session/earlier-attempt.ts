@@ -4,11 +4,11 @@ import { originOf } from '@atoll/core/events/mutation-id.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
 
-/** Regions refuse a mutation id 24 hours after the time in it, at the earliest. The last hour is for the steps of a request. */
+/** Regions reject a mutation id 24 hours after the time in it, at the earliest. The last hour is for the steps of a request. */
 const firstAttemptAgeMillisMax = 23 * 3_600_000;
 
 /**
- * People choose their keys. With one that expires after the units are taken, the work would fail, and the units could never be
+ * Users choose their keys. With one that expires after the units are taken, the work would fail, and the units could never be
  * given back.
  *
  * @param mutationId of the first write that takes units

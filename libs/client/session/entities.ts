@@ -27,7 +27,7 @@ import {
   type HistoryPage,
   type LocalReadOptions,
   type PageOptions,
-  type PastReadOptions,
+  type PointInTimeOptions,
   type Read,
   type ReadOptions,
   type StrongRead,
@@ -62,7 +62,7 @@ export interface Changed<E> {
   readonly position: string;
 }
 
-/** All entities of one type. `E` is its declaration. */
+/** All entities of one type. `E` is its schema. */
 export interface EntityApi<E> {
   read(id: string, options: StrongReadOptions): Promise<StrongRead<E>>;
   /** The entity now. Its `value` is `null` if it does not exist. At the level `strong`, the result is a `StrongRead`. */
@@ -75,7 +75,7 @@ export interface EntityApi<E> {
    *
    * @throws AtollError `event_not_found`; `invalid_request` for a text in `at` that is no time with a zone
    */
-  readPast(id: string, options: PastReadOptions): Promise<Read<E>>;
+  readAt(id: string, options: PointInTimeOptions): Promise<Read<E>>;
   /** A page of the entities that exist, in the order of their ids. The next page can come from any region. */
   list(options?: PageOptions): Promise<EntityPage<E>>;
   /**
@@ -117,7 +117,7 @@ export interface EntityApi<E> {
   /** The conflict with an id from `Read.conflicts`. @throws AtollError `conflict_not_found` */
   conflict(conflictId: string, options?: LocalReadOptions): Promise<Conflict<E>>;
   /**
-   * A change that is refused if it would leave the conflict open. Give the read that the person saw as `basedOn`; without it, the
+   * A change that is rejected if it would leave the conflict open. Give the read that the user saw as `basedOn`; without it, the
    * change replaces both sides of the conflict.
    *
    * @throws AtollError `conflict_not_found`; `observed_required` if the field has further values
@@ -168,12 +168,12 @@ export class Entities<E> implements EntityApi<E> {
     return reads;
   }
 
-  async readPast(id: string, { at, before, ...options }: PastReadOptions): Promise<Read<E>> {
+  async readAt(id: string, { at, before, ...options }: PointInTimeOptions): Promise<Read<E>> {
     const { context, type } = this;
-    // `toJSON` of an invalid date is null, which the region refuses with a typed error.
+    // `toJSON` of an invalid date is null, which the region rejects with a typed error.
     const moment = { at: at instanceof Date ? at.toJSON() : at, before } as Moment;
     const { result, syncing } = await context.send(type, options, (region, call) =>
-      region.readPast({ type, id }, moment, call),
+      region.readAt({ type, id }, moment, call),
     );
     return readOf<E>(result, { region: result.region, syncing });
   }
@@ -221,13 +221,13 @@ export class Entities<E> implements EntityApi<E> {
       recover: (expired = start ?? 'beginning') =>
         relist(failover, { type, id }, expired) as AsyncGenerator<Changed<E>, string>,
       queryAfter: (position = start) => ({ type, id, after: position }),
-      convert: (notice) => ({
-        id: notice.id,
-        value: notice.value as EntityValue<E> | null,
-        version: notice.version,
-        changedFields: notice.changedFields,
-        ...(notice.erased && { erased: true }),
-        position: notice.position,
+      convert: (notification) => ({
+        id: notification.id,
+        value: notification.value as EntityValue<E> | null,
+        version: notification.version,
+        changedFields: notification.changedFields,
+        ...(notification.erased && { erased: true }),
+        position: notification.position,
       }),
     });
   }
@@ -245,8 +245,8 @@ export class Entities<E> implements EntityApi<E> {
       },
       () => (after ? [] : [id]),
     );
-    const { entries, next, deletedUntil } = result;
-    return { entries: entries as HistoryPage<E>['entries'], next, deletedUntil, ...source };
+    const { entries, next, compactedUntil } = result;
+    return { entries: entries as HistoryPage<E>['entries'], next, compactedUntil, ...source };
   }
 
   async conflicts(query: ConflictFilter<E> & PageOptions = {}): Promise<ConflictPage<E>> {

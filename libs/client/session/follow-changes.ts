@@ -1,4 +1,4 @@
-import type { Notice } from '@atoll/api/types.js';
+import type { ChangeNotification } from '@atoll/api/types.js';
 import { sleep } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
@@ -14,19 +14,19 @@ const stopped = new Error('the feed was stopped');
 interface FollowRules<T> {
   /** The query of each connection. @param position how far the earlier connections have come; absent for the first */
   readonly queryAfter: (position: string | undefined) => FeedQuery;
-  readonly convert: (notice: Notice) => T;
+  readonly convert: (notification: ChangeNotification) => T;
   /** What to deliver when a position has expired. It returns the next position. Absent: nothing. */
   readonly recover?: (expired: string | undefined) => AsyncGenerator<T, string>;
-  /** Called before the first notice of each connection. */
+  /** Called before the first notification of each connection. */
   readonly onOpen?: (region: RegionClient) => void;
   /** Called when a connection has ended, or could not be opened. */
   readonly onClose?: () => void;
 }
 
 /**
- * The notices of a feed that moves to another region when its region fails. While no region serves, it waits.
+ * The notifications of a feed that moves to another region when its region fails. While no region serves, it waits.
  *
- * @throws AtollError if a region refuses the feed for good
+ * @throws AtollError if a region rejects the feed for good
  */
 export function followChanges<T>(
   failover: Failover,
@@ -63,10 +63,10 @@ export function followChanges<T>(
         lastMillis = clock.monotonicMillis();
         void watch(running);
         onOpen?.(running.region);
-        for await (const notice of running.feed) {
+        for await (const notification of running.feed) {
           if (isStopped) return;
-          yield convert(notice);
-          after = notice.position;
+          yield convert(notification);
+          after = notification.position;
           lastMillis = clock.monotonicMillis();
         }
       } catch (error) {
@@ -84,7 +84,7 @@ export function followChanges<T>(
 
   return {
     next: () => items.next(),
-    // A generator would wait for its next notice first, which may never come.
+    // A generator would wait for its next notification first, which may never come.
     return: async () => {
       isStopped = true;
       running?.feed.stop();

@@ -34,11 +34,11 @@ export interface LiveList<E> extends AsyncIterableIterator<ListSnapshot<E>> {
 
 /** From the start of one query of a list to the next: five a second. */
 const queryIntervalMillis = 200;
-/** A list that is syncing asks so often whether its region has caught up. Changes of other types send it no notice. */
+/** A list that is syncing asks so often whether its region has caught up. Changes of other types send it no notification. */
 const syncingRefreshMillis = 2_000;
 /** Wait in the region, of all queries but the first. Many lists that wait would hold all connections of the client. */
 const waitMillisMax = 50;
-/** With notices for more entities during one query, the list keeps no further ids, and runs the query again. */
+/** With notifications for more entities during one query, the list keeps no further ids, and runs the query again. */
 const noticedIdsMax = 10_000;
 /** Ends a query whose result is not needed any more. */
 const cancelled = new Error('the query was cancelled');
@@ -49,13 +49,13 @@ interface RunningQuery {
 }
 
 /**
- * A notice only says that the query has to run again. The query runs while a reader waits, so nothing piles up for a slow one.
+ * A notification only says that the query has to run again. The query runs while a reader waits, so nothing piles up for a slow one.
  *
  * ```
  *                   the feed opens                 a reader waits, and the interval has passed
  *   without a feed ───────────────▶ outdated ───────────────────────────────────────────────────▶ current
  *                                            ◀───────────────────────────────────────────────────
- *                                             a notice concerns the list; the feed opens again;
+ *                                             a notification concerns the list; the feed opens again;
  *                                             `loadMore`; the query fails; the refresh is due
  * ```
  */
@@ -131,7 +131,7 @@ export class FollowedQuery<E> implements LiveList<E> {
         this.running?.cancel.abort(cancelled);
         this.outdate();
       },
-      onNotice: ({ id, value }) => {
+      onChangeNotification: ({ id, value }) => {
         if (this.isOutdated) return;
         const noticedCount = this.running?.noticedIds.add(id).size ?? 0;
         const isConcerned = this.ids.has(id) || (value !== null && mayMatch(value, this.query, this.orderBy));
@@ -183,7 +183,7 @@ export class FollowedQuery<E> implements LiveList<E> {
     return this.shown?.syncing === true ? Math.min(syncingRefreshMillis, refreshMillis) : refreshMillis;
   }
 
-  /** `undefined` if the query has to be repeated. @throws AtollError that is not retryable */
+  /** `undefined` if the query has to be retried. @throws AtollError that is not retryable */
   private async read({ region: onlyRegion }: RegionClient): Promise<ListSnapshot<E> | undefined> {
     const { context, type, limit } = this;
     const running: RunningQuery = { cancel: new AbortController(), noticedIds: new Set() };
@@ -198,7 +198,7 @@ export class FollowedQuery<E> implements LiveList<E> {
         this.request(region, call, Math.min(pageSizeMax, limit + 1), running.cancel.signal),
       );
       this.ids = new Set(result.entities.map(({ id }) => id));
-      // The result may be older than such a notice.
+      // The result may be older than such a notification.
       if (result.entities.some(({ id }) => running.noticedIds.has(id))) this.isOutdated = true;
       return {
         entities: entitiesOf<E>(result, syncing).slice(0, limit),
@@ -218,7 +218,7 @@ export class FollowedQuery<E> implements LiveList<E> {
   }
 
   /**
-   * One attempt. Those that the session repeats keep the interval too.
+   * One attempt. Those that the session retries keep the interval too.
    *
    * @throws `cancelled` after `cancel`: `NoResponse` would count as a failure of the region
    */

@@ -1,6 +1,6 @@
 import { getManyIdsMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
-import type { EntityDeclaration, EntityValue } from '@atoll/schema';
+import type { EntitySchema, EntityValue } from '@atoll/schema';
 import type { CallOptions, RegionClient } from '../region-client.js';
 import type { StrongInput } from './guard.js';
 import type { SessionContext } from './session-context.js';
@@ -20,7 +20,7 @@ export interface ReadOptions<Level extends Consistency = Consistency> {
 
 /** Where a result comes from. */
 export interface Source {
-  /** True if the region does not have everything yet that this session has seen. Show it to people as "syncing". */
+  /** True if the region does not have everything yet that this session has seen. Show it to users as "syncing". */
   readonly syncing: boolean;
   readonly region: string;
 }
@@ -31,7 +31,7 @@ export interface Read<E> extends Source {
   /** `null` if the entity does not exist. */
   readonly value: EntityValue<E> | null;
   readonly version: string;
-  /** Ids of open conflicts that a person must resolve. */
+  /** Ids of open conflicts that a user must resolve. */
   readonly conflicts: readonly string[];
   /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this one is erased. */
   readonly erasureVersion?: string;
@@ -41,7 +41,7 @@ export interface Read<E> extends Source {
 export type StrongRead<E> = Read<E> & StrongInput;
 
 /** `at`: after the events with a timestamp up to this time. `before`: after the events that the one with this `dot` had seen. */
-export type PastReadOptions = ReadOptions<Exclude<Consistency, 'strong'>> &
+export type PointInTimeOptions = ReadOptions<Exclude<Consistency, 'strong'>> &
   (
     { readonly at: Date | string; readonly before?: never } | { readonly before: string; readonly at?: never }
   );
@@ -65,7 +65,7 @@ export interface EntityPage<E> extends Page {
   readonly entities: readonly (Read<E> & { readonly value: EntityValue<E> })[];
 }
 
-type FieldOf<E> = E extends EntityDeclaration<infer F> ? keyof F & string : never;
+type FieldOf<E> = E extends EntitySchema<infer F> ? keyof F & string : never;
 
 export interface HistoryEntry<E> extends Omit<api.HistoryEntry, 'changes'> {
   readonly changes: readonly (api.HistoryEntry['changes'][number] & { readonly field: FieldOf<E> })[];
@@ -73,8 +73,8 @@ export interface HistoryEntry<E> extends Omit<api.HistoryEntry, 'changes'> {
 
 export interface HistoryPage<E> extends Page {
   readonly entries: readonly HistoryEntry<E>[];
-  /** Events up to this time may be missing, because they were deleted or erased. `null` if none were. */
-  readonly deletedUntil: string | null;
+  /** Events up to this time may be missing, because they were compacted or erased. `null` if none were. */
+  readonly compactedUntil: string | null;
 }
 
 export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed'> {
@@ -97,8 +97,8 @@ export type ConflictFilter<E> = {
       /** Only open conflicts. `field` and `decision` need this. */
       readonly unresolved: true;
       readonly field?: FieldOf<E> | '*';
-      /** Who decides: a `person`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. */
-      readonly decision?: 'person' | 'rule';
+      /** Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. */
+      readonly decision?: 'user' | 'rule';
     }
 );
 
@@ -141,7 +141,7 @@ export async function readInSession<T>(
  * Waits until the region has applied what the session has seen of an entity, or without `id` of a type. Histories and conflicts
  * do not wait by themselves.
  *
- * @throws RequestRefused `not_caught_up`
+ * @throws RequestRejected `not_caught_up`
  */
 export async function waitForSession(
   region: RegionClient,

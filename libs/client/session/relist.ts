@@ -34,7 +34,7 @@ export async function* relist(
       if (last) yield last;
       last = { id, value, version, changedFields: Object.keys(value ?? {}), position: expired };
       if (erasureVersion === undefined) continue;
-      // The notice of the erasure may be among the deleted ones. As in a feed, a later value has a change of its own.
+      // The notification of the erasure may be among the deleted ones. As in a feed, a later value has a change of its own.
       if (value === null) last = { ...last, erased: true };
       else yield { ...last, changedFields: [], erased: true };
     }

@@ -1,7 +1,7 @@
-/** Pages use these types too, so this file imports nothing that needs the types of Node. */
+/** Browsers use these types too, so this file imports nothing that needs the types of Node. */
 import type { IndexFields, IndexRange, IndexWhere } from '@atoll/schema';
 
-/** Which entities of the index `I` are wanted, and in which order. `E` is the declaration of their type. */
+/** Which entities of the index `I` are wanted, and in which order. `E` is the schema of their type. */
 export type Selection<E, I> = ([IndexFields<E, I>] extends [never]
   ? { readonly where?: IndexWhere<E, I> }
   : {

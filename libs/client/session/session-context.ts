@@ -1,8 +1,8 @@
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { AtollError, RequestRefused } from '../errors.js';
+import { AtollError, RequestRejected } from '../errors.js';
 import type { Failover } from '../failover.js';
-import { newMutationId, RequestIds, type RepeatableRequest } from '../mutation-id.js';
+import { newMutationId, RequestIds, type RetryableRequest } from '../mutation-id.js';
 import type { AcksOptions, CallOptions, RegionClient } from '../region-client.js';
 import { classifyFailure } from '../retry.js';
 import { SessionTokens } from './session-tokens.js';
@@ -12,7 +12,7 @@ import type { SharedFeeds } from './shared-feeds.js';
 export interface ClientContext {
   readonly failover: Failover;
   readonly feeds: SharedFeeds;
-  /** A live list runs its query again after this time without a notice: a region can compute values again without an event. */
+  /** A live list runs its query again after this time without a notification: a region can compute values again without an event. */
   readonly refreshMillis: number;
 }
 
@@ -20,10 +20,10 @@ export interface SessionOptions {
   /** `token` of a session that this one continues, for example from an HTTP header. */
   readonly token?: string | undefined;
   /**
-   * The request that is being handled. The ids of all commands are derived from it, so a repeated request counts once, in
+   * The request that is being handled. The ids of all commands are derived from it, so a retried request counts once, in
    * whatever region and process it arrives. Absent: every command is new.
    */
-  readonly request?: RepeatableRequest | undefined;
+  readonly request?: RetryableRequest | undefined;
 }
 
 interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
@@ -59,11 +59,11 @@ export class SessionContext {
     this.ids = request && RequestIds.of(request);
   }
 
-  get canBeRepeated(): boolean {
+  get canBeRetried(): boolean {
     return this.ids !== undefined;
   }
 
-  /** The same name for the same step of a repeated request: what it changes, and how many steps did that before. */
+  /** The same name for the same step of a retried request: what it changes, and how many steps did that before. */
   nextStep(...changed: readonly Json[]): string {
     // A session without a key may live as long as its process, and needs no names.
     if (this.ids === undefined) return '';
@@ -123,7 +123,7 @@ export class SessionContext {
     options: SendOptions,
     request: Attempt<T>,
   ): Promise<T> {
-    const attempts = new WriteAttempts(this.canBeRepeated);
+    const attempts = new WriteAttempts(this.canBeRetried);
     try {
       const { result } = await this.send(type, options, (region, call) =>
         request(region, call).catch((error: unknown) => {
@@ -151,7 +151,7 @@ export class SessionContext {
 
   /** After `session_lost_writes`, the session continues without them. */
   private forgetLostWrites(sent: string | undefined, error: unknown): void {
-    if (error instanceof RequestRefused && error.code === 'session_lost_writes')
+    if (error instanceof RequestRejected && error.code === 'session_lost_writes')
       this.tokens.received(sent, error.problem.session);
   }
 
@@ -181,7 +181,7 @@ export class WriteAttempts {
   /** The first error that is not retryable, or else the last error. */
   ownError: AtollError | undefined;
 
-  constructor(private readonly canBeRepeated: boolean) {}
+  constructor(private readonly canBeRetried: boolean) {}
 
   failed(region: string, thrown: unknown): void {
     const { error, retryable, mayHaveExecuted } = classifyFailure(thrown);
@@ -190,13 +190,13 @@ export class WriteAttempts {
     if (this.ownError?.retryable !== false) this.ownError = error;
   }
 
-  /** The error for the caller: `unavailable` if a region refused the command, but another one may have stored it. */
+  /** The error for the caller: `unavailable` if a region rejected the command, but another one may have stored it. */
   errorFor(error: AtollError): AtollError {
     if (error.retryable || this.mayHaveStored.size === 0) return error;
     const { message, requestId, region } = error;
     const others = [...this.mayHaveStored].join(' or ');
-    const advice = this.canBeRepeated
-      ? 'Repeat it with the same idempotency key to find out.'
+    const advice = this.canBeRetried
+      ? 'Retry it with the same idempotency key to find out.'
       : 'It had no idempotency key, so read the entity to find out.';
     const detail = `it is unknown whether ${others} executed the request. ${advice} The last error came from ${region}: ${message}`;
     return new AtollError('unavailable', detail, { retryable: true, requestId, region, cause: error });

@@ -1,4 +1,4 @@
-import type { Atoll, EntityDeclaration, OperationOf } from '@atoll/schema';
+import type { Atoll, EntitySchema, OperationOf } from '@atoll/schema';
 import { batch, type BatchOutcome } from './batch.js';
 import {
   transact,
@@ -19,32 +19,32 @@ import {
   type ReservedUnits,
 } from './with-reservation.js';
 
-type EntitiesOf<D> = D extends Atoll<infer E> ? E : never;
-type NamesOf<D> = keyof EntitiesOf<D> & string;
-type StrongNamesOf<D> = {
-  [T in NamesOf<D>]: EntitiesOf<D>[T] extends { readonly consistency: 'strong' } ? T : never;
-}[NamesOf<D>];
+type EntitiesOf<S> = S extends Atoll<infer E> ? E : never;
+type NamesOf<S> = keyof EntitiesOf<S> & string;
+type StrongNamesOf<S> = {
+  [T in NamesOf<S>]: EntitiesOf<S>[T] extends { readonly consistency: 'strong' } ? T : never;
+}[NamesOf<S>];
 
 /** `Guarded`, here and below: the types whose changes must list their `inputs`. */
-type ApiOf<D, T extends NamesOf<D>, Guarded> = [T] extends [Exclude<T, Guarded>]
-  ? EntityApi<EntitiesOf<D>[T]>
-  : GuardedEntityApi<EntitiesOf<D>[T]>;
+type ApiOf<S, T extends NamesOf<S>, Guarded> = [T] extends [Exclude<T, Guarded>]
+  ? EntityApi<EntitiesOf<S>[T]>
+  : GuardedEntityApi<EntitiesOf<S>[T]>;
 
-type ChangeOf<D, Names, Guarded> = unknown extends D
+type ChangeOf<S, Names, Guarded> = unknown extends S
   ? AnyChange
   : {
-      [T in NamesOf<D>]: T extends Names
-        ? EntityChange<T, EntitiesOf<D>[T]> & (T extends Guarded ? Inputs : unknown)
+      [T in NamesOf<S>]: T extends Names
+        ? EntityChange<T, EntitiesOf<S>[T]> & (T extends Guarded ? Inputs : unknown)
         : never;
-    }[NamesOf<D>];
+    }[NamesOf<S>];
 
-/** One change of `Session.batch`. `D` is the type of the declaration. */
-export type BatchChange<D, Guarded = never> = ChangeOf<D, string, Guarded> & Note;
+/** One change of `Session.batch`. `S` is the type of the schema. */
+export type BatchChange<S, Guarded = never> = ChangeOf<S, string, Guarded> & Note;
 /** One change of `Session.transact`. */
-export type TransactionChange<D, Guarded = never> = ChangeOf<D, StrongNamesOf<D>, Guarded>;
+export type TransactionChange<S, Guarded = never> = ChangeOf<S, StrongNamesOf<S>, Guarded>;
 
 type BoundedCountersOf<E> =
-  E extends EntityDeclaration<infer F>
+  E extends EntitySchema<infer F>
     ? {
         [K in keyof F & string]: [Extract<OperationOf<F[K]>, { readonly op: 'reserve' }>] extends [never]
           ? never
@@ -52,53 +52,53 @@ type BoundedCountersOf<E> =
       }[keyof F & string]
     : never;
 
-type ReservedUnitsOf<D> = unknown extends D
+type ReservedUnitsOf<S> = unknown extends S
   ? ReservedUnits
   : ReservedUnits &
       {
-        [T in NamesOf<D>]: { readonly type: T; readonly field: BoundedCountersOf<EntitiesOf<D>[T]> };
-      }[NamesOf<D>];
+        [T in NamesOf<S>]: { readonly type: T; readonly field: BoundedCountersOf<EntitiesOf<S>[T]> };
+      }[NamesOf<S>];
 
-/** Members of a session that are not entity types. Types with these names are reached with `entities`. */
-interface SessionMembers<D, Guarded> {
+/** Methods and properties of a session that are not entity types. Types with these names are reached with `entities`. */
+interface SessionApi<S, Guarded> {
   /** Covers everything that this session has seen. Pass it on with the response, and continue with it in the next request. */
   readonly token: string | undefined;
   /** The entities of a type by its name. `session.entities('cart')` is the same as `session.cart`. */
-  entities<T extends NamesOf<D>>(type: T): ApiOf<D, T, Guarded>;
+  entities<T extends NamesOf<S>>(type: T): ApiOf<S, T, Guarded>;
   /**
-   * Makes many changes with few requests. It is not atomic: each change counts once, is repeated and fails over as if it were sent
+   * Makes many changes with few requests. It is not atomic: each change counts once, is retried and fails over as if it were sent
    * alone. Changes of one entity keep their order, and take a request each. After a `retryable` error, the changes that still
    * wait for their request are not sent, and fail with `unavailable`.
    *
    * @returns one outcome per change, in the same order. The error of a change is not thrown
    * @throws AtollError `unvalidated_input` before anything is sent
    */
-  batch(changes: readonly BatchChange<D, Guarded>[], options?: WaitOptions): Promise<readonly BatchOutcome[]>;
+  batch(changes: readonly BatchChange<S, Guarded>[], options?: WaitOptions): Promise<readonly BatchOutcome[]>;
   /**
-   * Makes all changes, or none: of at most 100 entities of strong types that share a partition key. A repeated request must list
+   * Makes all changes, or none: of at most 100 entities of strong types that share a partition key. A retried request must list
    * them in the same order.
    *
    * @returns one result per change, in the same order
    * @throws AtollError `cross_partition`, `duplicate_entity`, and the errors of a single change
    */
   transact(
-    changes: readonly TransactionChange<D, Guarded>[],
+    changes: readonly TransactionChange<S, Guarded>[],
     options?: WaitOptions & Note,
   ): Promise<readonly Written[]>;
   /**
    * Takes units of bounded counters, all or none, and does the work that needs them. If the work throws, the units are given
-   * back. A request that is repeated takes them once. If its units were given back, it fails again without doing the work: a
+   * back. A request that is retried takes them once. If its units were given back, it fails again without doing the work: a
    * new attempt needs a new idempotency key.
    *
    * If the work throws an AtollError that is `retryable`, it may have been done. The units then stay taken until the request is
-   * repeated, if it has an idempotency key.
+   * retried, if it has an idempotency key.
    *
-   * A repeated request does the work again, also after it had completed or while an earlier attempt runs. The work must end in
+   * A retried request does the work again, also after it had completed or while an earlier attempt runs. The work must end in
    * the same way each time: if it throws because it was already done, units that were sold are given back.
    *
    * @param purpose what the units are for, for example `order 17`: it tells this call from others of the same request, and the
    *   history of the units shows it
-   * @throws AtollError `insufficient_rights` if there are not enough; `mutation_reused` if the request took other units for the
+   * @throws AtollError `insufficient_escrow` if there are not enough; `mutation_reused` if the request took other units for the
    *   same purpose before; `earlier_attempt_failed`; also what `work` throws
    */
   take<T>(purpose: string, units: readonly Units[], work: () => Promise<T>): Promise<T>;
@@ -107,39 +107,39 @@ interface SessionMembers<D, Guarded> {
    * cancelled. If it expires before it is confirmed, the work is compensated. Unlike those of `take`, the units return by
    * themselves when this process dies; but only the region that reserved them can confirm.
    *
-   * A repeated request takes the units once. It calls `work` and `compensate` again, which must end in the same way each time.
+   * A retried request takes the units once. It calls `work` and `compensate` again, which must end in the same way each time.
    *
    * @param purpose as for `take`
-   * @param units `ReservedUnits` of a bounded counter that the declaration has
-   * @throws AtollError `insufficient_rights`, `mutation_reused`, `earlier_attempt_failed`; one that is `retryable` if it is unknown
+   * @param units `ReservedUnits` of a bounded counter that the schema has
+   * @throws AtollError `insufficient_escrow`, `mutation_reused`, `earlier_attempt_failed`; one that is `retryable` if it is unknown
    *   whether the reservation was confirmed, and nothing is compensated then; also what `work` and `compensate` throw
    */
   withReservation<T>(
     purpose: string,
-    units: ReservedUnitsOf<D>,
+    units: ReservedUnitsOf<S>,
     steps: ReservationSteps<T>,
   ): Promise<ReservationOutcome<T>>;
 }
 
 /**
- * What one person or process does, in order: each read contains the writes and reads before it, in every region. It has one
- * property per entity type of the declaration.
+ * What one user or process does, in order: each read contains the writes and reads before it, in every region. It has one
+ * property per entity type of the schema.
  */
-export type Session<D, Guarded = never> = SessionMembers<D, Guarded> & {
-  readonly [T in Exclude<NamesOf<D>, keyof SessionMembers<D, Guarded>>]: ApiOf<D, T, Guarded>;
+export type Session<S, Guarded = never> = SessionApi<S, Guarded> & {
+  readonly [T in Exclude<NamesOf<S>, keyof SessionApi<S, Guarded>>]: ApiOf<S, T, Guarded>;
 };
 
 /** A session in which each change of a strong type must list its `inputs`, so that none is based on a stale read. */
-export type GuardedSession<D> = Session<D, StrongNamesOf<D>>;
+export type GuardedSession<S> = Session<S, StrongNamesOf<S>>;
 
 /** Returns the same session, with a type that makes the compiler ask for `inputs`. */
-export function guard<D>(session: Session<D>): GuardedSession<D> {
-  return session as unknown as GuardedSession<D>;
+export function guard<S>(session: Session<S>): GuardedSession<S> {
+  return session as unknown as GuardedSession<S>;
 }
 
-export function createSession<D>(client: ClientContext, options: SessionOptions = {}): Session<D> {
+export function createSession<S>(client: ClientContext, options: SessionOptions = {}): Session<S> {
   const context = new SessionContext(client, options);
-  const members: SessionMembers<Atoll, never> = {
+  const api: SessionApi<Atoll, never> = {
     get token() {
       return context.tokens.all;
     },
@@ -149,11 +149,11 @@ export function createSession<D>(client: ClientContext, options: SessionOptions 
     take: (purpose, units, work) => takeUnits(context, { purpose, units, work }),
     withReservation: (purpose, units, steps) => withReservation(context, purpose, units, steps),
   };
-  return new Proxy(members, {
+  return new Proxy(api, {
     get: (target, name, receiver) => {
       if (typeof name !== 'string' || name in target) return Reflect.get(target, name, receiver) as unknown;
       // A promise would call `then` of a session that it resolves with.
       return name === 'then' ? undefined : new Entities(context, name);
     },
-  }) as unknown as Session<D>;
+  }) as unknown as Session<S>;
 }

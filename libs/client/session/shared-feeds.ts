@@ -1,23 +1,23 @@
-import type { Notice } from '@atoll/api/types.js';
+import type { ChangeNotification } from '@atoll/api/types.js';
 import type { Failover } from '../failover.js';
 import type { RegionClient } from '../region-client.js';
 import { followChanges } from './follow-changes.js';
 
 /** Its methods must not wait or throw: all listeners of a type share one connection. */
 export interface FeedListener {
-  /** While no listener of the type has needed them, the `value` of each notice is `null`. */
+  /** While no listener of the type has needed them, the `value` of each notification is `null`. */
   readonly needsValues: boolean;
-  /** Notices now come from this region, for all that it applies from now on. Earlier changes may have had no notice. */
+  /** Notifications now come from this region, for all that it applies from now on. Earlier changes may have had no notification. */
   onOpen(region: RegionClient): void;
-  onNotice(notice: Notice): void;
-  /** The connection has failed. No notices come until the next `onOpen`. */
+  onChangeNotification(notification: ChangeNotification): void;
+  /** The connection has failed. No notifications come until the next `onOpen`. */
   onClose?(): void;
   /** No further call follows. @param error absent if the client was closed */
   onEnd(error?: unknown): void;
 }
 
 interface SharedFeed {
-  notices?: AsyncIterableIterator<Notice>;
+  notifications?: AsyncIterableIterator<ChangeNotification>;
   hasValues: boolean;
   readonly listeners: Set<FeedListener>;
   /** Absent while there is no connection. */
@@ -34,7 +34,7 @@ export class SharedFeeds {
   listen(type: string, listener: FeedListener): () => void {
     const feed = this.feeds.get(type) ?? { listeners: new Set(), hasValues: false };
     this.feeds.set(type, feed);
-    if (feed.notices === undefined || (listener.needsValues && !feed.hasValues))
+    if (feed.notifications === undefined || (listener.needsValues && !feed.hasValues))
       this.open(type, feed, listener.needsValues);
     feed.listeners.add(listener);
     if (feed.region !== undefined) listener.onOpen(feed.region);
@@ -49,12 +49,12 @@ export class SharedFeeds {
 
   /** Replaces the connection, if there is one. */
   private open(type: string, feed: SharedFeed, hasValues: boolean): void {
-    void feed.notices?.return?.();
+    void feed.notifications?.return?.();
     feed.region = undefined;
-    const notices = followChanges(this.failover, {
-      // Not after the last notice: a region that is behind would send nothing for the changes before it.
+    const notifications = followChanges(this.failover, {
+      // Not after the last notification: a region that is behind would send nothing for the changes before it.
       queryAfter: () => ({ type, values: hasValues }),
-      convert: (notice) => notice,
+      convert: (notification) => notification,
       onOpen: (region) => {
         feed.region = region;
         for (const listener of feed.listeners) listener.onOpen(region);
@@ -64,21 +64,25 @@ export class SharedFeeds {
         for (const listener of feed.listeners) listener.onClose?.();
       },
     });
-    feed.notices = notices;
+    feed.notifications = notifications;
     feed.hasValues = hasValues;
-    this.distribute(notices, feed).catch((error: unknown) => {
-      if (feed.notices === notices) this.end(type, feed, error);
+    this.distribute(notifications, feed).catch((error: unknown) => {
+      if (feed.notifications === notifications) this.end(type, feed, error);
     });
   }
 
-  private async distribute(notices: AsyncIterable<Notice>, { listeners }: SharedFeed): Promise<void> {
-    for await (const notice of notices) for (const listener of listeners) listener.onNotice(notice);
+  private async distribute(
+    notifications: AsyncIterable<ChangeNotification>,
+    { listeners }: SharedFeed,
+  ): Promise<void> {
+    for await (const notification of notifications)
+      for (const listener of listeners) listener.onChangeNotification(notification);
   }
 
   private end(type: string, feed: SharedFeed, error?: unknown): void {
     if (this.feeds.get(type) !== feed) return;
     this.feeds.delete(type);
-    void feed.notices?.return?.();
+    void feed.notifications?.return?.();
     for (const listener of feed.listeners) listener.onEnd(error);
     feed.listeners.clear();
   }

@@ -21,7 +21,7 @@ export interface Units {
   readonly by: number;
 }
 
-/** All units of one counter, with the ids that a repeated request derives again. */
+/** All units of one counter, with the ids that a retried request derives again. */
 interface Part extends Units {
   readonly spendId: string;
   readonly returnId: string;
@@ -37,10 +37,10 @@ interface Part extends Units {
  *                └──▶ return 1, return 2, … ──▶ failed for good
  * ```
  *
- * Every step is a write with an id of its own, so a request that was interrupted anywhere can be repeated. Spend 1 comes before
+ * Every step is a write with an id of its own, so a request that was interrupted anywhere can be retried. Spend 1 comes before
  * the others, and return 1 too, and carries the failure as its note. So return 1 exists if and only if the request failed.
  *
- * A repeated request must take the same units: the first attempt may have sold them. The ids of spend 1 and return 1 do not depend
+ * A retried request must take the same units: the first attempt may have sold them. The ids of spend 1 and return 1 do not depend
  * on the units, and the note of each spend has a digest of all units.
  */
 export async function takeUnits<T>(
@@ -65,7 +65,7 @@ export async function takeUnits<T>(
   await checkKeyAge(context.failover, first.spendId);
 
   const [earlier, taken] = await Promise.all([
-    context.canBeRepeated
+    context.canBeRetried
       ? findWrite(context.failover, first.returnId).then((found) => found.earlier)
       : undefined,
     spend(context, first, note),
@@ -74,17 +74,17 @@ export async function takeUnits<T>(
     if (taken.code === 'mutation_reused') throw otherUnits(purpose, taken);
     if (earlier === undefined) throw taken;
   }
-  const isRepeated = taken === 'taken before';
-  const spent = await Promise.all(others.map((part) => spend(context, part, note, isRepeated)));
+  const isRetry = taken === 'taken before';
+  const spent = await Promise.all(others.map((part) => spend(context, part, note, isRetry)));
   const takenParts = [first, ...others.filter((_part, index) => !(spent[index] instanceof AtollError))];
   if (earlier !== undefined) {
     const failure = failureIn(earlier.note);
     await giveBack(context, takenParts, failure);
     throw failure;
   }
-  const refusals = spent.filter((one) => one instanceof AtollError);
-  const refusal = refusals.find(({ retryable }) => retryable) ?? refusals[0];
-  if (refusal !== undefined) throw await giveBack(context, takenParts, refusal);
+  const rejections = spent.filter((one) => one instanceof AtollError);
+  const rejection = rejections.find(({ retryable }) => retryable) ?? rejections[0];
+  if (rejection !== undefined) throw await giveBack(context, takenParts, rejection);
   try {
     return await work();
   } catch (failure) {
@@ -92,7 +92,7 @@ export async function takeUnits<T>(
   }
 }
 
-/** In an order that does not depend on that of the list, which can differ when the request is repeated. */
+/** In an order that does not depend on that of the list, which can differ when the request is retried. */
 function unitsByCounter(units: readonly Units[]): readonly (readonly [string, Units])[] {
   const counters = new Map<string, Units>();
   for (const unit of units) {
@@ -107,51 +107,51 @@ function unitsByCounter(units: readonly Units[]): readonly (readonly [string, Un
 }
 
 /**
- * @param isRepeated whether an earlier attempt of the request took the first units
+ * @param isRetry whether an earlier attempt of the request took the first units
  * @returns an error if the units were not taken
  */
 async function spend(
   context: SessionContext,
   part: Part,
   note: string,
-  isRepeated = false,
+  isRetry = false,
 ): Promise<'taken' | 'taken before' | AtollError> {
-  let refusal: AtollError | undefined;
+  let rejection: AtollError | undefined;
   try {
     const { replayed } = await write(context, part, 'spend', note);
     if (!replayed) return 'taken';
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
-    if (error.code !== 'insufficient_rights' || !context.canBeRepeated) return error;
-    refusal = error;
+    if (error.code !== 'insufficient_escrow' || !context.canBeRetried) return error;
+    rejection = error;
   }
   // An earlier attempt took them, or may have done so in a region that this one has not received everything from.
   const { earlier, silent } = await findWrite(context.failover, part.spendId);
   if (earlier !== undefined && earlier.note !== note)
     return new AtollError('mutation_reused', 'an earlier attempt took other units', { retryable: false });
-  if (earlier !== undefined || refusal === undefined) return 'taken before';
-  if (!isRepeated || silent.length === 0) return refusal;
+  if (earlier !== undefined || rejection === undefined) return 'taken before';
+  if (!isRetry || silent.length === 0) return rejection;
   // The earlier attempt may have taken all units there and done the work, so the others must not be given back.
   const detail = `it is unknown whether an earlier attempt of the request took ${part.by} of ${part.type}/${part.id} in ${silent.join(' or ')}, which does not respond`;
-  return new AtollError('unavailable', detail, { retryable: true, cause: refusal });
+  return new AtollError('unavailable', detail, { retryable: true, cause: rejection });
 }
 
 /**
  * Gives units back, unless the failure is transient: the work may have been done then, and the units stay taken until the request
- * is repeated.
+ * is retried.
  *
  * @returns the error to throw
  */
 async function giveBack(context: SessionContext, parts: readonly Part[], failure: unknown): Promise<unknown> {
-  if (failure instanceof AtollError && failure.retryable && context.canBeRepeated) return failure;
+  if (failure instanceof AtollError && failure.retryable && context.canBeRetried) return failure;
   try {
     for (const part of parts) await write(context, part, 'increment', noteOf(failure));
     return failure;
   } catch (cause) {
     const taken = parts.map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
-    const until = context.canBeRepeated ? ' until the request is repeated with the same idempotency key' : '';
+    const until = context.canBeRetried ? ' until the request is retried with the same idempotency key' : '';
     const detail = `not all units could be given back (${taken}). They stay taken${until}. The request failed with: ${messageOf(failure)}`;
-    return new AtollError('unavailable', detail, { retryable: context.canBeRepeated, cause });
+    return new AtollError('unavailable', detail, { retryable: context.canBeRetried, cause });
   }
 }
 

@@ -41,7 +41,7 @@ export type ReservationOutcome<T> =
  *                └── throws ──▶ cancel
  * ```
  *
- * Confirm and cancel share one mutation id, and their notes differ. A repeated request looks that id up, and so ends as the first
+ * Confirm and cancel share one mutation id, and their notes differ. A retried request looks that id up, and so ends as the first
  * attempt did, also while the region of the reservation is down.
  */
 export async function withReservation<T>(
@@ -58,7 +58,7 @@ export async function withReservation<T>(
   try {
     result = await steps.work();
   } catch (failure) {
-    const mayBeCompleted = context.canBeRepeated && failure instanceof AtollError && failure.retryable;
+    const mayBeCompleted = context.canBeRetried && failure instanceof AtollError && failure.retryable;
     if (!mayBeCompleted) await reservation.cancel(dot, failure);
     throw failure;
   }
@@ -74,7 +74,7 @@ export function regionOfReservation(operations: readonly FieldOperation[]): stri
   return typeof id === 'string' ? regionOfDot(id) : undefined;
 }
 
-/** Refusals of a confirmation that prove that the units are not taken. `mutation_reused`: another attempt has cancelled. */
+/** Rejections of a confirmation that prove that the units are not taken. `mutation_reused`: another attempt has cancelled. */
 const endedCodes: ReadonlySet<string> = new Set([
   'reservation_not_found',
   'mutation_reused',
@@ -99,7 +99,7 @@ class Reservation {
 
   /** @throws AtollError the failure of an earlier attempt that cancelled; `mutation_reused` if it confirmed other units */
   async wasConfirmedBefore(): Promise<boolean> {
-    if (!this.context.canBeRepeated) return false;
+    if (!this.context.canBeRetried) return false;
     const { earlier } = await findWrite(this.context.failover, this.settleId());
     if (earlier === undefined || earlier.state === 'discarded') return false;
     if (earlier.note === this.confirmNote) return true;
@@ -131,11 +131,11 @@ class Reservation {
 
   /** @returns the reason if the reservation has ended without a confirmation */
   async confirm(dot: string): Promise<AtollError | undefined> {
-    const reason = await this.confirmCopy(dot);
-    if (reason === undefined || !this.context.canBeRepeated) return reason;
-    // Attempts of the request may have reserved in two regions. Only one of the copies has an effect.
-    const effective = await this.effectiveCopy(dot);
-    return effective === undefined || effective === dot ? reason : this.confirmCopy(effective);
+    const reason = await this.confirmAttempt(dot);
+    if (reason === undefined || !this.context.canBeRetried) return reason;
+    // Attempts of the request may have reserved in two regions. Only one of them has an effect.
+    const effective = await this.effectiveAttempt(dot);
+    return effective === undefined || effective === dot ? reason : this.confirmAttempt(effective);
   }
 
   /** If this fails, the reservation expires. */
@@ -147,7 +147,7 @@ class Reservation {
     }
   }
 
-  private async confirmCopy(dot: string): Promise<AtollError | undefined> {
+  private async confirmAttempt(dot: string): Promise<AtollError | undefined> {
     try {
       await this.settle('confirm', dot, this.confirmNote);
       return undefined;
@@ -157,14 +157,14 @@ class Reservation {
     }
   }
 
-  /** Asks the region of a copy: it knows all other copies before it refuses a confirmation. */
-  private async effectiveCopy(dot: string): Promise<string | undefined> {
+  /** Asks the region of an attempt: it knows all other attempts before it rejects a confirmation. */
+  private async effectiveAttempt(dot: string): Promise<string | undefined> {
     try {
-      const { copies } = await this.context.failover.call(
+      const { attempts } = await this.context.failover.call(
         (region, signal) => region.writeStatus(this.reserveId(), { signal }),
         { onlyRegion: regionOfDot(dot) },
       );
-      return copies.find(({ state }) => state !== 'duplicate' && state !== 'discarded')?.dot;
+      return attempts.find(({ state }) => state !== 'duplicate' && state !== 'discarded')?.dot;
     } catch (error) {
       if (error instanceof AtollError && error.code === 'write_not_found') return undefined;
       throw error;

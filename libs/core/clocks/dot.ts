@@ -38,7 +38,7 @@ export function dotKey(dot: Dot): string {
   return `${dot.actor}:${dot.seq}`;
 }
 
-/** Public form `actor:shard:seq`, unique in the whole system, for example `eu~1:7:42`. */
+/** Public form `actor:shard:seq`, unique in the whole deployment, for example `eu~1:7:42`. */
 export function formatDot(dot: Dot, shard: number): string {
   return `${dot.actor}:${shard}:${dot.seq}`;
 }

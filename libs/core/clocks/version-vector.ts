@@ -39,7 +39,7 @@ export function compare(a: VersionVector, b: VersionVector): Ordering {
 }
 
 /**
- * The last dot of the first actor, by name, that `have` lacks and `wanted` includes; `undefined` if nothing
+ * The last dot of the first actor, by name, that `have` does not have and `wanted` includes; `undefined` if nothing
  * is missing.
  */
 export function firstMissing({

@@ -21,7 +21,7 @@ import {
   commandsOf,
   withWholeCommands,
   type ExecutedCommand,
-  type CopiesByDot,
+  type AttemptsByDot,
 } from '../crdt/duplicates.js';
 import type { EntityState } from '../entity/entity-state.js';
 import { type EntityType, fieldOf } from '../entity/entity-type.js';
@@ -40,7 +40,7 @@ export interface Partner {
 
 export type FoundPartners =
   | { readonly kind: 'partners'; readonly partners: readonly Partner[] }
-  /** The tail is too short. Repeat with all events that `above` does not include. */
+  /** The tail is too short. Retry with all events that `above` does not include. */
   | { readonly kind: 'incomplete'; readonly above: VersionVector };
 
 /**
@@ -76,10 +76,10 @@ export class ConflictIndex {
   /**
    * Adds the events that the index starts with, in short steps.
    *
-   * @param copies of the entity's state with these events applied
+   * @param attempts of the entity's state with these events applied
    */
-  *addTail(events: readonly Event[], copies: CopiesByDot): Generator<undefined, void> {
-    for (const command of commandsOf(events, copies)) {
+  *addTail(events: readonly Event[], attempts: AttemptsByDot): Generator<undefined, void> {
+    for (const command of commandsOf(events, attempts)) {
       this.#index(command);
       yield undefined;
     }
@@ -122,7 +122,7 @@ export class ConflictIndex {
       const required = covers(seen, this.#above)
         ? this.#addConcurrentPartners(event.dot.actor, footprints, partners)
         : seen;
-      const above = withWholeCommands(required, state.copies);
+      const above = withWholeCommands(required, state.attempts);
       if (!covers(above, this.#above)) return { kind: 'incomplete', above };
     }
     this.#addFootprints(footprints);
@@ -176,18 +176,18 @@ function lowered(vector: VersionVector, actor: Actor, command: ExecutedCommand):
   return seqOf(vector, actor) <= seen ? vector : withoutDots(vector, [{ actor, seq: seen + 1 }]);
 }
 
-function lowestSeen({ copies }: ExecutedCommand, actor: Actor): number {
-  return Math.min(...copies.map(({ context }) => seqOf(context, actor)));
+function lowestSeen({ attempts }: ExecutedCommand, actor: Actor): number {
+  return Math.min(...attempts.map(({ context }) => seqOf(context, actor)));
 }
 
 /** An index of the latest events of an entity. */
 export function indexOfTail(
   type: EntityType,
   { above, events }: EntityTail,
-  copies: CopiesByDot,
+  attempts: AttemptsByDot,
   pairsMax?: number,
 ): ConflictIndex {
   const index = new ConflictIndex(type, above, pairsMax);
-  runToEnd(index.addTail(events, copies));
+  runToEnd(index.addTail(events, attempts));
   return index;
 }

@@ -5,7 +5,7 @@ import { runToEnd } from '../encoding/collections.js';
 import type { EntityRef, Event, UnreadValue } from '../events/event.js';
 import { ConflictIndex, indexOfTail, mayConflict, type EntityTail } from './conflict-index.js';
 import { pairsPerEventMax } from './footprints.js';
-import { canonicalDotOf, copiesByDot, groupIntoCommands, type CopiesByDot } from '../crdt/duplicates.js';
+import { canonicalDotOf, attemptsByDot, groupIntoCommands, type AttemptsByDot } from '../crdt/duplicates.js';
 import type { EntityState } from '../entity/entity-state.js';
 import type { EntityType } from '../entity/entity-type.js';
 
@@ -41,7 +41,7 @@ export type FoundConflicts =
       /** The other event of each pair, except for values that the client had not read. */
       readonly partners: readonly Event[];
     }
-  /** The tail is too short. Repeat with all events that `above` does not include. */
+  /** The tail is too short. Retry with all events that `above` does not include. */
   | { readonly kind: 'incomplete'; readonly above: VersionVector };
 
 /** The text whose hash is the conflict's id. It is the same in all regions (INV-7). */
@@ -54,7 +54,7 @@ export function conflictKeyText({ low, high, field }: ConflictPair, shard: numbe
  * `areInConflict` asks `MergePolicy.conflicts`. To limit their number, an event is paired with the earliest conflicting
  * event of each other actor only, and at most `pairsPerEventMax` events of an actor with the same one.
  *
- * Does not handle events whose command has a copy in the state, because they can withdraw or move conflicts.
+ * Does not handle events whose command has another attempt in the state, because they can withdraw or move conflicts.
  */
 export function findConflicts(input: ConflictsInput): FoundConflicts {
   const { type, event, state, index } = input;
@@ -69,7 +69,7 @@ export function findConflicts(input: ConflictsInput): FoundConflicts {
     }
   }
   for (const { field, dot } of unreadOf(type, event))
-    pairs.add(field, event.dot, canonicalDotOf(dot, state.copies));
+    pairs.add(field, event.dot, canonicalDotOf(dot, state.attempts));
   return { kind: 'pairs', pairs: pairs.sorted(), partners };
 }
 
@@ -84,9 +84,9 @@ function indexFor({ type, event, state, tail, pairsMax = pairsPerEventMax }: Con
   let lowest = Infinity;
   for (const { context } of concurrent) lowest = Math.min(lowest, seqOf(context, actor));
   const own = others.filter(({ dot }) => dot.actor === actor && dot.seq > lowest);
-  const isEnough = state.copies.size === 0 && own.length < pairsMax;
+  const isEnough = state.attempts.size === 0 && own.length < pairsMax;
   const events = isEnough ? [...concurrent, ...own] : others;
-  return indexOfTail(type, { above: tail.above, events }, state.copies, pairsMax);
+  return indexOfTail(type, { above: tail.above, events }, state.attempts, pairsMax);
 }
 
 /**
@@ -94,16 +94,16 @@ function indexFor({ type, event, state, tail, pairsMax = pairsPerEventMax }: Con
  * commands.
  *
  * @param index an empty one, which gets all events
- * @param copies of the entity's state with the events applied
+ * @param attempts of the entity's state with the events applied
  */
 export function* findAllInSteps(
   index: ConflictIndex,
   events: readonly Event[],
-  copies: CopiesByDot,
+  attempts: AttemptsByDot,
 ): Generator<undefined, readonly ConflictPair[]> {
   const [first] = events;
   if (first === undefined) return [];
-  yield* index.addTail(events, copies);
+  yield* index.addTail(events, attempts);
   const pairs = new PairSet(first.entity);
   for (const pair of index.allPairs()) {
     if (pair) pairs.add(pair[0].field, pair[0].command.canonical.dot, pair[1].command.canonical.dot);
@@ -111,9 +111,9 @@ export function* findAllInSteps(
   }
   for (const event of events) {
     const { dot, unread } = event;
-    if (!unread || !sameDot(canonicalDotOf(dot, copies), dot)) continue;
+    if (!unread || !sameDot(canonicalDotOf(dot, attempts), dot)) continue;
     for (const value of unreadOf(index.type, event))
-      pairs.add(value.field, dot, canonicalDotOf(value.dot, copies));
+      pairs.add(value.field, dot, canonicalDotOf(value.dot, attempts));
   }
   return pairs.sorted();
 }
@@ -124,9 +124,9 @@ export function findAllConflicts(
   events: readonly Event[],
   pairsMax?: number,
 ): readonly ConflictPair[] {
-  const copies = copiesByDot(groupIntoCommands(events));
+  const attempts = attemptsByDot(groupIntoCommands(events));
   const index = new ConflictIndex(type, emptyVector, pairsMax);
-  return runToEnd(findAllInSteps(index, events, copies));
+  return runToEnd(findAllInSteps(index, events, attempts));
 }
 
 /** The values that the client had not read. They are no conflicts if a revision has given the field a policy without such values. */

@@ -6,7 +6,7 @@ import {
   withDot,
   type VersionVector,
 } from '../clocks/version-vector.js';
-import type { CopiesByDot } from '../crdt/duplicates.js';
+import type { AttemptsByDot } from '../crdt/duplicates.js';
 import { combineSummaries, mayResolve, type ConflictSummary } from '../entity/conflict-summary.js';
 import type { EntityState } from '../entity/entity-state.js';
 import type { EntityType } from '../entity/entity-type.js';
@@ -58,10 +58,10 @@ export class EntityConflicts {
    *
    * @returns the conflicts whose resolutions it changes; `undefined` if the conflicts of the entity must be read first
    */
-  apply(type: EntityType, copies: CopiesByDot, event: Event): readonly TrackedConflict[] | undefined {
+  apply(type: EntityType, attempts: AttemptsByDot, event: Event): readonly TrackedConflict[] | undefined {
     if (this.#summary === undefined || !mayResolve(this.#summary, event)) return noConflicts;
     if (!this.#tracker && !this.#conflicts) return undefined;
-    this.#tracker ??= new ResolutionTracker(type, copies, [
+    this.#tracker ??= new ResolutionTracker(type, attempts, [
       ...(this.#conflicts ?? noConflicts),
       ...this.#added,
     ]);
@@ -71,18 +71,18 @@ export class EntityConflicts {
   }
 
   /** Adds conflicts of the event that was applied last. */
-  add(type: EntityType, copies: CopiesByDot, rows: readonly TrackedConflict[]): void {
+  add(type: EntityType, attempts: AttemptsByDot, rows: readonly TrackedConflict[]): void {
     if (rows.length === 0) return;
     const found = rows.map(toTracked);
-    const added = new ResolutionTracker(type, copies, found).summary();
+    const added = new ResolutionTracker(type, attempts, found).summary();
     if (added) this.#summary = combineSummaries(this.#summary, added);
     if (this.#tracker) for (const conflict of found) this.#tracker.add(conflict);
     else this.#added.push(...found);
   }
 
   /** Replaces all conflicts, after a duplicate has changed them, or before an event that missed a final resolver. */
-  replace(type: EntityType, copies: CopiesByDot, conflicts: readonly TrackedConflict[]): void {
-    this.#tracker = new ResolutionTracker(type, copies, conflicts.map(toTracked));
+  replace(type: EntityType, attempts: AttemptsByDot, conflicts: readonly TrackedConflict[]): void {
+    this.#tracker = new ResolutionTracker(type, attempts, conflicts.map(toTracked));
     this.#summary = this.#tracker.summary();
   }
 

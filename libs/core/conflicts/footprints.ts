@@ -81,7 +81,7 @@ function seqOfFootprint({ command }: Footprint): number {
 }
 
 /**
- * How many events of one actor are paired with the same event, per conflict key. A region that was cut off would otherwise make
+ * How many events of one actor are paired with the same event, per conflict key. A partitioned region would otherwise make
  * as many conflicts with its first event as the others have changed the field meanwhile.
  */
 export const pairsPerEventMax = 100;
@@ -139,7 +139,7 @@ export class FootprintIndex {
         pairings: new Map(),
       }));
       group.entries.push(footprint);
-      if (footprint.command.copies.length > 1) group.retried.push(footprint);
+      if (footprint.command.attempts.length > 1) group.retried.push(footprint);
     }
     this.#partners.clear();
   }
@@ -298,11 +298,11 @@ function pairingOf({ pairings }: ActorFootprints, actor: Actor): Pairing {
 function earliestIn(group: ActorFootprints, footprint: Footprint): Footprint | undefined {
   const { command } = footprint;
   let seen = Infinity;
-  for (const { context } of command.copies) seen = Math.min(seen, seqOf(context, group.actor));
+  for (const { context } of command.attempts) seen = Math.min(seen, seqOf(context, group.actor));
   let earliest: Footprint | undefined;
   for (let at = firstAbove(group.entries, seen, seqOfFootprint); at < group.entries.length; at += 1) {
     const other = group.entries[at] as Footprint;
-    if (other.command.copies.length > 1) continue;
+    if (other.command.attempts.length > 1) continue;
     if (happenedBefore(command, other.command)) break;
     if (!areInConflict(footprint, other, group.key)) continue;
     earliest = other;

@@ -6,7 +6,7 @@ import { everyField } from './footprints.js';
 import type { ConflictSubject } from './resolutions.js';
 
 /**
- * The values that a field has besides those of both sides of a conflict, as canonical JSON. A person who decided between
+ * The values that a field has besides those of both sides of a conflict, as canonical JSON. A user who decided between
  * the two sides has not seen them, so a resolving write must not replace them.
  */
 export function furtherValues(

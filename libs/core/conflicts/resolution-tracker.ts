@@ -2,7 +2,7 @@ import { dotKey, sameDot, type Dot } from '../clocks/dot.js';
 import { covers, emptyVector, intersection, withDot, type VersionVector } from '../clocks/version-vector.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { Event } from '../events/event.js';
-import { commandsOf, stampOfEvent, type ExecutedCommand, type CopiesByDot } from '../crdt/duplicates.js';
+import { commandsOf, stampOfEvent, type ExecutedCommand, type AttemptsByDot } from '../crdt/duplicates.js';
 import { combineSummaries, type ConflictSummary } from '../entity/conflict-summary.js';
 import type { EntityType } from '../entity/entity-type.js';
 import {
@@ -36,21 +36,21 @@ interface Group {
  */
 export class ResolutionTracker {
   readonly #type: EntityType;
-  readonly #copies: CopiesByDot;
+  readonly #attempts: AttemptsByDot;
   readonly #unresolved = new Map<string, Group>();
   readonly #resolved = new Map<string, Group>();
 
-  /** @param copies the commands of the entity that have several events. If they change, a new tracker is necessary. */
-  constructor(type: EntityType, copies: CopiesByDot, conflicts: Iterable<TrackedConflict>) {
+  /** @param attempts the commands of the entity that have several events. If they change, a new tracker is necessary. */
+  constructor(type: EntityType, attempts: AttemptsByDot, conflicts: Iterable<TrackedConflict>) {
     this.#type = type;
-    this.#copies = copies;
+    this.#attempts = attempts;
     for (const conflict of conflicts) this.add(conflict);
   }
 
   add(conflict: TrackedConflict): void {
     const { field, low, high, resolutions } = conflict;
     const isResolved = resolvedBy(resolutions) !== null;
-    const sides = sidesOf(conflict, this.#copies);
+    const sides = sidesOf(conflict, this.#attempts);
     const groups = isResolved ? this.#resolved : this.#unresolved;
     const key = sides === emptyVector ? field : `${field}\n${low.actor}\n${high.actor}`;
     const group = getOrPut(groups, key, () => ({
@@ -70,14 +70,14 @@ export class ResolutionTracker {
     return this.#applyWrite(event, event);
   }
 
-  /** Applies a command with any number of events, in any order. It resolves what one of its copies had observed. */
-  applyCommand({ canonical, copies }: ExecutedCommand): void {
-    for (const copy of copies) this.#applyWrite(copy, canonical);
+  /** Applies a command with any number of events, in any order. It resolves what one of its attempts had observed. */
+  applyCommand({ canonical, attempts }: ExecutedCommand): void {
+    for (const attempt of attempts) this.#applyWrite(attempt, canonical);
   }
 
   /** @param canonical the event that is named as the resolver */
   #applyWrite(event: Event, canonical: Event): readonly TrackedConflict[] {
-    const stamp = stampOfEvent(event, this.#copies);
+    const stamp = stampOfEvent(event, this.#attempts);
     const observes = (side: Dot): boolean => sameDot(side, canonical.dot) || stamp.observes(side);
     const { context, observed = context } = event;
     const resolver = resolverOf(canonical);
@@ -124,32 +124,32 @@ export class ResolutionTracker {
 }
 
 /**
- * An event that had seen both sides has seen this vector. Empty if a side has several copies, because a vector may include
+ * An event that had seen both sides has seen this vector. Empty if a side has several attempts, because a vector may include
  * another one.
  */
-function sidesOf({ low, high }: ResolvableConflict, copies: CopiesByDot): VersionVector {
-  if (copies.has(dotKey(low)) || copies.has(dotKey(high))) return emptyVector;
+function sidesOf({ low, high }: ResolvableConflict, attempts: AttemptsByDot): VersionVector {
+  if (attempts.has(dotKey(low)) || attempts.has(dotKey(high))) return emptyVector;
   return withDot(withDot(emptyVector, low), high);
 }
 
 export interface ResolvingEvents {
   readonly events: readonly Event[];
-  readonly copies: CopiesByDot;
+  readonly attempts: AttemptsByDot;
 }
 
 /**
  * The conflicts with the resolutions that follow from the log of their entity: from all events, or from those above a
  * checkpoint (`entity/checkpoint.ts`) for conflicts with their resolutions at the checkpoint. In short steps.
  *
- * @param copies of the entity's state
+ * @param attempts of the entity's state
  */
 export function* resolveInSteps(
   type: EntityType,
   conflicts: Iterable<TrackedConflict>,
-  { events, copies }: ResolvingEvents,
+  { events, attempts }: ResolvingEvents,
 ): Generator<undefined, readonly TrackedConflict[]> {
-  const tracker = new ResolutionTracker(type, copies, conflicts);
-  for (const command of commandsOf(events, copies)) {
+  const tracker = new ResolutionTracker(type, attempts, conflicts);
+  for (const command of commandsOf(events, attempts)) {
     tracker.applyCommand(command);
     yield undefined;
   }

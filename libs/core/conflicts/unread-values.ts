@@ -25,7 +25,7 @@ export function unreadValues(
 ): readonly UnreadValue[] {
   const { observed, context, changes } = event;
   if (observed === undefined || covers(observed, context)) return none;
-  const stamp = stampOfEvent(event, state.copies);
+  const stamp = stampOfEvent(event, state.attempts);
   const unread: UnreadValue[] = [];
   for (const field of new Set(changes.map((change) => change.field))) {
     const { policy } = fieldOf(type, field);

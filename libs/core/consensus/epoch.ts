@@ -23,7 +23,7 @@ const epochStepMax = 1_000;
 
 /**
  * The same for the first event of a leader, compared with the leader before it. An event is judged alike in all regions,
- * so the limit leaves room for all epochs that failed or refused elections can have used up in between.
+ * so the limit leaves room for all epochs that failed or rejected elections can have used up in between.
  */
 const termStartStepMax = 2 ** 33;
 

@@ -2,12 +2,12 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { majorityOf } from '../sessions/acks.js';
 import {
-  changeMembers,
+  changeVoters,
   firstMembership,
-  formerMembers,
+  formerVoters,
   hasEveryMajority,
   latestOf,
-  type MemberChange,
+  type VoterChange,
   type Memberships,
 } from './membership.js';
 import { parseProposal, writeMemberships } from './records.js';
@@ -15,7 +15,7 @@ import { parseProposal, writeMemberships } from './records.js';
 const regions = ['us', 'eu', 'ap', 'sa', 'af'];
 const runs = { numRuns: 1_000 };
 const region = fc.constantFrom(...regions);
-const change: fc.Arbitrary<MemberChange> = fc.oneof(
+const change: fc.Arbitrary<VoterChange> = fc.oneof(
   fc.record({ kind: fc.constant('add' as const), region, isWitness: fc.boolean() }),
   fc.record({ kind: fc.constant('remove' as const), region, isStopped: fc.constant(false) }),
 );
@@ -24,8 +24,8 @@ const history: fc.Arbitrary<Memberships> = fc
   .tuple(someRegions, fc.array(change, { maxLength: 8 }))
   .map(([first, changes]) => changes.reduce(changed, firstMembership(first)));
 
-function changed(known: Memberships, one: MemberChange): Memberships {
-  const outcome = changeMembers(known, one);
+function changed(known: Memberships, one: VoterChange): Memberships {
+  const outcome = changeVoters(known, one);
   const [first, ...later] = known;
   return outcome.kind === 'changed' ? [first, ...later, outcome.next] : known;
 }
@@ -41,10 +41,10 @@ describe('memberships that change by one region at a time', () => {
     fc.assert(
       fc.property(history, (known) => {
         expect(known.map(({ number }) => number)).toEqual(known.map((_, at) => at + 1));
-        for (const [at, { members }] of known.slice(1).entries()) {
-          const before = known[at]!.members;
-          const all = new Set([...before, ...members]).size;
-          expect(majorityOf(before.length) + majorityOf(members.length)).toBeGreaterThan(all);
+        for (const [at, { voters }] of known.slice(1).entries()) {
+          const before = known[at]!.voters;
+          const all = new Set([...before, ...voters]).size;
+          expect(majorityOf(before.length) + majorityOf(voters.length)).toBeGreaterThan(all);
         }
       }),
       runs,
@@ -100,9 +100,9 @@ describe('candidates', () => {
         (known, draw, voters) => {
           const { number: latest } = latestOf(known);
           const opened = draw.map((one) => 1 + (one % latest));
-          for (const { region: removed, isRetired } of formerMembers(known, opened)) {
+          for (const { region: removed, isRetired } of formerVoters(known, opened)) {
             const counts = opened.some((from) =>
-              known.slice(from - 1, latest).some(({ members }) => members.includes(removed)),
+              known.slice(from - 1, latest).some(({ voters }) => voters.includes(removed)),
             );
             expect(isRetired).toBe(!counts);
             if (!isRetired) continue;

@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { nextEpoch, noEpoch, type Epoch } from './epoch.js';
 import {
-  changeMembers,
+  changeVoters,
   votersOf,
   firstMembership,
-  formerMembers,
+  formerVoters,
   latestOf,
   isNextMembership,
   mayLead,
-  type MemberChange,
+  type VoterChange,
   type Memberships,
 } from './membership.js';
 import { membershipEntity, parseProposal, readMemberships, writeMemberships } from './records.js';
@@ -16,11 +16,11 @@ import { electionResult } from './promises.js';
 import { noPosition, type Position } from './strong-log.js';
 
 const three = firstMembership(['us', 'eu', 'ap']);
-const add = (region: string, isWitness = false): MemberChange => ({ kind: 'add', region, isWitness });
-const remove = (region: string, isStopped = false): MemberChange => ({ kind: 'remove', region, isStopped });
-function after(known: Memberships, ...changes: readonly MemberChange[]): Memberships {
+const add = (region: string, isWitness = false): VoterChange => ({ kind: 'add', region, isWitness });
+const remove = (region: string, isStopped = false): VoterChange => ({ kind: 'remove', region, isStopped });
+function after(known: Memberships, ...changes: readonly VoterChange[]): Memberships {
   return changes.reduce<Memberships>((all, change) => {
-    const changed = changeMembers(all, change);
+    const changed = changeVoters(all, change);
     if (changed.kind !== 'changed') throw new Error(`${JSON.stringify(change)} is ${changed.kind}`);
     const [first, ...later] = all;
     return [first, ...later, changed.next];
@@ -37,7 +37,7 @@ const promised = (by: Readonly<Record<string, Position>>): ReadonlyMap<string, P
 describe('a membership', () => {
   it('has a number and changes by one region at a time', () => {
     const known = after(three, remove('ap'), add('ap'), add('sa'));
-    expect(known.map(({ number, members }) => `${number} ${members.join()}`)).toEqual([
+    expect(known.map(({ number, voters }) => `${number} ${voters.join()}`)).toEqual([
       '1 ap,eu,us',
       '2 eu,us',
       '3 ap,eu,us',
@@ -46,32 +46,32 @@ describe('a membership', () => {
   });
 
   it('stays the same if a change has no effect', () => {
-    expect(changeMembers(three, add('us')).kind).toBe('same');
-    expect(changeMembers(three, remove('sa')).kind).toBe('same');
+    expect(changeVoters(three, add('us')).kind).toBe('same');
+    expect(changeVoters(three, remove('sa')).kind).toBe('same');
   });
 
-  it('always keeps a member that can lead', () => {
+  it('always keeps a voter that can lead', () => {
     const one = after(three, remove('ap'), remove('eu'));
-    expect(changeMembers(one, remove('us')).kind).toBe('refused');
-    expect(changeMembers(one, add('us', true)).kind).toBe('refused');
-    expect(changeMembers(after(one, add('eu', true)), remove('us')).kind).toBe('refused');
+    expect(changeVoters(one, remove('us')).kind).toBe('rejected');
+    expect(changeVoters(one, add('us', true)).kind).toBe('rejected');
+    expect(changeVoters(after(one, add('eu', true)), remove('us')).kind).toBe('rejected');
   });
 
-  it('counts witnesses like any member, but they never lead', () => {
+  it('counts witnesses like any voter, but they never lead', () => {
     const known = after(three, add('ap', true));
     const latest = latestOf(known);
-    expect(latest.members).toEqual(['ap', 'eu', 'us']);
-    expect(latest.members.filter((region) => mayLead(latest, region))).toEqual(['eu', 'us']);
+    expect(latest.voters).toEqual(['ap', 'eu', 'us']);
+    expect(latest.voters.filter((region) => mayLead(latest, region))).toEqual(['eu', 'us']);
     expect(latestOf(after(known, add('ap'))).witnesses).toEqual([]);
     expect(latestOf(after(known, remove('ap'))).witnesses).toEqual([]);
   });
 
-  it('lets a region be declared stopped only if there are two members', () => {
-    expect(changeMembers(three, remove('ap', true)).kind).toBe('refused');
+  it('lets a region be declared stopped only if there are two voters', () => {
+    expect(changeVoters(three, remove('ap', true)).kind).toBe('rejected');
     const two = after(three, remove('ap'));
     expect(latestOf(after(two, remove('eu', true)))).toEqual({
       number: 3,
-      members: ['us'],
+      voters: ['us'],
       witnesses: [],
       stopped: ['eu'],
     });
@@ -97,7 +97,7 @@ describe('a membership', () => {
 });
 
 describe('a candidate', () => {
-  /** From one member to three: two of the three are a majority without the first. */
+  /** From one voter to three: two of the three are a majority without the first. */
   const grown = after(firstMembership(['us']), add('eu'), add('ap'));
 
   it('needs a majority of every membership from that of the adopted position up to its own', () => {
@@ -118,11 +118,11 @@ describe('a candidate', () => {
     });
   });
 
-  it('needs a majority of the memberships in between, which may have decided further events', () => {
+  it('needs a majority of the voterships in between, which may have decided further events', () => {
     const moved: Memberships = [
-      { number: 1, members: ['us'], witnesses: [], stopped: [] },
-      { number: 2, members: ['eu'], witnesses: [], stopped: [] },
-      { number: 3, members: ['ap', 'us'], witnesses: [], stopped: [] },
+      { number: 1, voters: ['us'], witnesses: [], stopped: [] },
+      { number: 2, voters: ['eu'], witnesses: [], stopped: [] },
+      { number: 3, voters: ['ap', 'us'], witnesses: [], stopped: [] },
     ];
     const held = at(1, 1, 5);
     expect(electionResult(promised({ us: held, ap: held }), moved, 3).kind).toBe('waiting');
@@ -161,9 +161,9 @@ describe('a region that was removed', () => {
   const known = after(three, remove('ap'), remove('eu'), add('eu'));
 
   it('is retired when every shard has a decided term start in a membership without it', () => {
-    expect(formerMembers(known, [2, 1, 4])).toEqual([{ region: 'ap', lastMembership: 1, isRetired: false }]);
-    expect(formerMembers(known, [2, 4, 4])).toEqual([{ region: 'ap', lastMembership: 1, isRetired: true }]);
-    expect(formerMembers(known, [0, 4, 4])).toEqual([{ region: 'ap', lastMembership: 1, isRetired: false }]);
-    expect(formerMembers(three, [1])).toEqual([]);
+    expect(formerVoters(known, [2, 1, 4])).toEqual([{ region: 'ap', lastMembership: 1, isRetired: false }]);
+    expect(formerVoters(known, [2, 4, 4])).toEqual([{ region: 'ap', lastMembership: 1, isRetired: true }]);
+    expect(formerVoters(known, [0, 4, 4])).toEqual([{ region: 'ap', lastMembership: 1, isRetired: false }]);
+    expect(formerVoters(three, [1])).toEqual([]);
   });
 });

@@ -8,8 +8,8 @@ import type { Epoch } from './epoch.js';
 export interface Membership {
   readonly number: number;
   /** Sorted and unique. */
-  readonly members: readonly string[];
-  /** Members that store, vote and acknowledge, but never lead. */
+  readonly voters: readonly string[];
+  /** Voters that store, vote and acknowledge, but never lead. */
   readonly witnesses: readonly string[];
   /**
    * Regions that this membership removed because an operator declared them permanently stopped or destroyed.
@@ -20,7 +20,7 @@ export interface Membership {
 /** All decided memberships, from number 1 without gaps. */
 export type Memberships = readonly [Membership, ...Membership[]];
 
-export type MemberChange =
+export type VoterChange =
   | { readonly kind: 'add'; readonly region: string; readonly isWitness: boolean }
   /** `isStopped`: an operator declares that the region is permanently stopped or destroyed. */
   | { readonly kind: 'remove'; readonly region: string; readonly isStopped: boolean };
@@ -28,15 +28,15 @@ export type MemberChange =
 export type MembershipChange =
   | { readonly kind: 'changed'; readonly next: Membership }
   | { readonly kind: 'same' }
-  | { readonly kind: 'refused'; readonly reason: string };
+  | { readonly kind: 'rejected'; readonly reason: string };
 
 /** Membership 1 comes from the configuration, which is the same in all regions. */
-export function firstMembership(members: readonly string[], witnesses: readonly string[] = []): Memberships {
-  return [{ number: 1, members: sorted(members), witnesses: sorted(witnesses), stopped: [] }];
+export function firstMembership(voters: readonly string[], witnesses: readonly string[] = []): Memberships {
+  return [{ number: 1, voters: sorted(voters), witnesses: sorted(witnesses), stopped: [] }];
 }
 
 /**
- * A region can be declared stopped only in a membership of this size: the other member then has every decided
+ * A region can be declared stopped only in a membership of this size: the other voter then has every decided
  * event.
  */
 const stoppableSize = 2;
@@ -49,47 +49,47 @@ export function membershipOf(known: Memberships, number: number): Membership | u
   return known[number - 1];
 }
 
-export function mayLead({ members, witnesses }: Membership, region: string): boolean {
-  return members.includes(region) && !witnesses.includes(region);
+export function mayLead({ voters, witnesses }: Membership, region: string): boolean {
+  return voters.includes(region) && !witnesses.includes(region);
 }
 
 /**
  * Computes the next membership. Only one region changes at a time, so majorities of successive memberships
  * overlap.
  */
-export function changeMembers(known: Memberships, change: MemberChange): MembershipChange {
-  const { number, members, witnesses } = latestOf(known);
+export function changeVoters(known: Memberships, change: VoterChange): MembershipChange {
+  const { number, voters, witnesses } = latestOf(known);
   const { region } = change;
-  const others = members.filter((member) => member !== region);
-  const otherWitnesses = witnesses.filter((member) => member !== region);
+  const others = voters.filter((voter) => voter !== region);
+  const otherWitnesses = witnesses.filter((voter) => voter !== region);
   const next = { number: number + 1, stopped: [] };
   if (change.kind === 'add') {
-    if (members.includes(region) && witnesses.includes(region) === change.isWitness) return { kind: 'same' };
+    if (voters.includes(region) && witnesses.includes(region) === change.isWitness) return { kind: 'same' };
     const among = change.isWitness ? sorted([...otherWitnesses, region]) : otherWitnesses;
-    return requirePossibleLeader({ ...next, members: sorted([...others, region]), witnesses: among });
+    return requirePossibleLeader({ ...next, voters: sorted([...others, region]), witnesses: among });
   }
-  if (!members.includes(region)) return { kind: 'same' };
-  if (change.isStopped && members.length !== stoppableSize)
+  if (!voters.includes(region)) return { kind: 'same' };
+  if (change.isStopped && voters.length !== stoppableSize)
     return {
-      kind: 'refused',
-      reason: `a region can be declared stopped only if there are two members; there are ${members.length}, and a majority can remove it`,
+      kind: 'rejected',
+      reason: `a region can be declared stopped only if there are two voters; there are ${voters.length}, and a majority can remove it`,
     };
   const stopped = change.isStopped ? [region] : [];
-  return requirePossibleLeader({ ...next, members: others, witnesses: otherWitnesses, stopped });
+  return requirePossibleLeader({ ...next, voters: others, witnesses: otherWitnesses, stopped });
 }
 
 function requirePossibleLeader(next: Membership): MembershipChange {
-  if (next.members.some((region) => mayLead(next, region))) return { kind: 'changed', next };
-  return { kind: 'refused', reason: 'no member that can lead would remain' };
+  if (next.voters.some((region) => mayLead(next, region))) return { kind: 'changed', next };
+  return { kind: 'rejected', reason: 'no voter that can lead would remain' };
 }
 
-/** Whether the members that satisfy `has` are a majority. */
-export function isMajority(members: readonly string[], has: (region: string) => boolean): boolean {
-  return members.filter((member) => has(member)).length >= majorityOf(members.length);
+/** Whether the voters that satisfy `has` are a majority. */
+export function isMajority(voters: readonly string[], has: (region: string) => boolean): boolean {
+  return voters.filter((voter) => has(voter)).length >= majorityOf(voters.length);
 }
 
 /**
- * The members whose promises a candidate can wait for. Excludes regions that a membership after `number`, up
+ * The voters whose promises a candidate can wait for. Excludes regions that a membership after `number`, up
  * to the candidate's own, declared stopped.
  */
 export function votersOf(
@@ -97,17 +97,17 @@ export function votersOf(
   { number, own }: { readonly number: number; readonly own: number },
 ): readonly string[] {
   const stopped = new Set(known.slice(number, own).flatMap((later) => later.stopped));
-  return (membershipOf(known, number)?.members ?? []).filter((member) => !stopped.has(member));
+  return (membershipOf(known, number)?.voters ?? []).filter((voter) => !stopped.has(voter));
 }
 
 /**
  * Removes a region from the latest membership, for a candidate that takes over while the region is being
  * declared stopped.
  */
-export function withoutMember(known: Memberships, region: string): Memberships {
-  const { members, ...latest } = latestOf(known);
+export function withoutVoter(known: Memberships, region: string): Memberships {
+  const { voters, ...latest } = latestOf(known);
   const rest = known.slice(0, -1);
-  const last = { ...latest, members: members.filter((member) => member !== region) };
+  const last = { ...latest, voters: voters.filter((voter) => voter !== region) };
   const [first, ...later] = [...rest, last];
   return [first ?? last, ...later];
 }
@@ -123,8 +123,8 @@ export function hasEveryMajority(
 ): boolean {
   const from = Math.max(adopted.membership, 1);
   for (let number = from; number <= own; number += 1) {
-    const members = votersOf(known, { number, own });
-    if (members.length === 0 || !isMajority(members, has)) return false;
+    const voters = votersOf(known, { number, own });
+    if (voters.length === 0 || !isMajority(voters, has)) return false;
   }
   return true;
 }
@@ -134,7 +134,7 @@ export function isNextMembership(proposed: Memberships, epoch: Epoch): boolean {
   return latestOf(proposed).number === epoch.membership + 1;
 }
 
-export interface FormerMember {
+export interface FormerVoter {
   readonly region: string;
   /** Number of the last membership with this region. */
   readonly lastMembership: number;
@@ -143,17 +143,17 @@ export interface FormerMember {
 }
 
 /**
- * Regions that were members and are no longer.
+ * Regions that were voters and are no longer.
  *
  * @param startedIn per strong shard, the membership of the latest decided term start; 0 if there is none
  */
-export function formerMembers(known: Memberships, startedIn: readonly number[]): readonly FormerMember[] {
+export function formerVoters(known: Memberships, startedIn: readonly number[]): readonly FormerVoter[] {
   const now = latestOf(known);
   const lastMemberships = new Map<string, number>();
-  for (const { number, members } of known) for (const region of members) lastMemberships.set(region, number);
+  for (const { number, voters } of known) for (const region of voters) lastMemberships.set(region, number);
   const least = Math.min(now.number, ...startedIn);
   return [...lastMemberships]
-    .filter(([region]) => !now.members.includes(region))
+    .filter(([region]) => !now.voters.includes(region))
     .map(([region, lastMembership]) => ({ region, lastMembership, isRetired: least > lastMembership }));
 }
 

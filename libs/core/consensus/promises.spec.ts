@@ -18,8 +18,8 @@ import {
 } from './promises.js';
 import { noPosition, type TermStart } from './strong-log.js';
 
-const members = ['us', 'eu', 'ap'];
-const known = firstMembership(members);
+const voters = ['us', 'eu', 'ap'];
+const known = firstMembership(voters);
 const epoch = (counter: number): Epoch => ({ membership: 1, counter });
 const first: TermStart = { epoch: epoch(1), leader: 'us~1', seq: 1, previousEpoch: noEpoch, previousSeq: 0 };
 const second: TermStart = {
@@ -44,8 +44,8 @@ describe('a promise', () => {
     const given = requestPromise(initialConsensusState, epoch(2), nothing);
     expect(given).toMatchObject({ kind: 'granted', state: { promised: epoch(2) }, position: noPosition });
     const { state } = given as Extract<typeof given, { kind: 'granted' }>;
-    expect(requestPromise(state, epoch(2), nothing)).toEqual({ kind: 'refused', promised: epoch(2) });
-    expect(requestPromise(state, epoch(1), nothing)).toEqual({ kind: 'refused', promised: epoch(2) });
+    expect(requestPromise(state, epoch(2), nothing)).toEqual({ kind: 'rejected', promised: epoch(2) });
+    expect(requestPromise(state, epoch(1), nothing)).toEqual({ kind: 'rejected', promised: epoch(2) });
     expect(requestPromise(state, epoch(3), nothing).kind).toBe('granted');
   });
 
@@ -75,7 +75,7 @@ describe('a majority', () => {
     expect([1, 2, 3, 4, 5].map(majorityOf)).toEqual([1, 2, 2, 3, 3]);
   });
 
-  it('includes only members', () => {
+  it('includes only voters', () => {
     const promises = new Map([
       ['us', noPosition],
       ['mars', noPosition],
@@ -114,8 +114,8 @@ describe('an event', () => {
       ['us', ack(1, 1, 9)],
       ['eu', ack(1, 1, 4)],
     ]);
-    expect(decidedPosition(first, acks, members)).toEqual({ epoch: epoch(1), seq: 4 });
-    expect(decidedPosition(first, new Map(acks).set('ap', ack(1, 1, 6)), members)).toEqual({
+    expect(decidedPosition(first, acks, voters)).toEqual({ epoch: epoch(1), seq: 4 });
+    expect(decidedPosition(first, new Map(acks).set('ap', ack(1, 1, 6)), voters)).toEqual({
       epoch: epoch(1),
       seq: 6,
     });
@@ -127,7 +127,7 @@ describe('an event', () => {
       ['eu', ack(2, 1, 9)],
       ['ap', ack(2, 1, 9)],
     ]);
-    expect(decidedPosition(first, acks, members)).toBeUndefined();
+    expect(decidedPosition(first, acks, voters)).toBeUndefined();
   });
 
   it('of an earlier epoch is decided only by a later term start (Raft §5.4.2)', () => {
@@ -135,14 +135,14 @@ describe('an event', () => {
       ['eu', ack(2, 2, 5)],
       ['ap', ack(2, 1, 8)],
     ]);
-    expect(decidedPosition(second, acks, members)).toBeUndefined();
-    expect(decidedPosition(second, acks.set('us', ack(2, 2, 5)), members)).toEqual({
+    expect(decidedPosition(second, acks, voters)).toBeUndefined();
+    expect(decidedPosition(second, acks.set('us', ack(2, 2, 5)), voters)).toEqual({
       epoch: epoch(2),
       seq: 5,
     });
   });
 
-  it('needs both of two members', () => {
+  it('needs both of two voters', () => {
     const both = ['us', 'eu'];
     const acks = new Map([['us', ack(1, 1, 3)]]);
     expect(decidedPosition(first, acks, both)).toBeUndefined();
@@ -154,7 +154,7 @@ describe('an event', () => {
   });
 });
 
-describe('a member', () => {
+describe('a voter', () => {
   it('acknowledges only positions before which its log is complete', () => {
     const state = storeTermStart(storeTermStart(initialConsensusState, first), second);
     expect(ackOf(state, stores({ 'us~1': 7, 'eu~1': 6 })).position).toEqual({ epoch: epoch(1), seq: 7 });
@@ -175,8 +175,8 @@ describe('a member', () => {
 describe('a read', () => {
   it("is confirmed by a majority that still promises the leader's epoch", () => {
     const promises = new Map([['us', epoch(1)]]);
-    expect(isConfirmedByMajority(epoch(1), promises, members)).toBe(false);
-    expect(isConfirmedByMajority(epoch(1), promises.set('eu', epoch(2)), members)).toBe(false);
-    expect(isConfirmedByMajority(epoch(1), promises.set('ap', epoch(1)), members)).toBe(true);
+    expect(isConfirmedByMajority(epoch(1), promises, voters)).toBe(false);
+    expect(isConfirmedByMajority(epoch(1), promises.set('eu', epoch(2)), voters)).toBe(false);
+    expect(isConfirmedByMajority(epoch(1), promises.set('ap', epoch(1)), voters)).toBe(true);
   });
 });

@@ -29,7 +29,7 @@ export const initialConsensusState: ConsensusState = { promised: noEpoch, termSt
 export type PromiseResult =
   | { readonly kind: 'granted'; readonly state: ConsensusState; readonly position: Position }
   /** The candidate must campaign above this epoch. */
-  | { readonly kind: 'refused'; readonly promised: Epoch };
+  | { readonly kind: 'rejected'; readonly promised: Epoch };
 
 /**
  * Answers a candidate. An epoch is promised only if it is above all earlier ones, so each region votes once
@@ -38,7 +38,7 @@ export type PromiseResult =
  * @returns with a promise: the state to store before answering, and the last position of the region's log
  */
 export function requestPromise(state: ConsensusState, epoch: Epoch, stored: StoredSeq): PromiseResult {
-  if (!isAbove(epoch, state.promised)) return { kind: 'refused', promised: state.promised };
+  if (!isAbove(epoch, state.promised)) return { kind: 'rejected', promised: state.promised };
   const position = positionOf(state.termStarts, stored);
   return { kind: 'granted', state: { ...state, promised: epoch }, position };
 }
@@ -111,15 +111,15 @@ export function mayStartTerm(
 export function decidedPosition(
   termStart: TermStart,
   acks: ReadonlyMap<string, Ack>,
-  members: readonly string[],
+  voters: readonly string[],
 ): Position | undefined {
-  const reached = members
-    .flatMap((member) => {
-      const ack = acks.get(member);
+  const reached = voters
+    .flatMap((voter) => {
+      const ack = acks.get(voter);
       return ack && countsFor(ack, termStart.epoch) ? [ack.position.seq] : [];
     })
     .sort((a, b) => b - a);
-  const seq = reached[majorityOf(members.length) - 1];
+  const seq = reached[majorityOf(voters.length) - 1];
   return seq === undefined || seq < termStart.seq ? undefined : { epoch: termStart.epoch, seq };
 }
 
@@ -134,10 +134,10 @@ function countsFor({ promised, position }: Ack, epoch: Epoch): boolean {
 export function isConfirmedByMajority(
   epoch: Epoch,
   promises: ReadonlyMap<string, Epoch>,
-  members: readonly string[],
+  voters: readonly string[],
 ): boolean {
-  return isMajority(members, (member) => {
-    const promised = promises.get(member);
+  return isMajority(voters, (voter) => {
+    const promised = promises.get(voter);
     return promised !== undefined && sameEpoch(promised, epoch);
   });
 }
@@ -165,7 +165,7 @@ export function isServing(state: ConsensusState, actor: string, decided: Positio
 }
 
 /**
- * Pre-vote: whether the region would promise the epoch. It refuses while it receives heartbeats of a leader,
+ * Pre-vote: whether the region would promise the epoch. It does not while it receives heartbeats of a leader,
  * so a partitioned region cannot depose a healthy leader.
  */
 export function preVote(state: ConsensusState, epoch: Epoch, hasLeader: boolean): boolean {

@@ -43,12 +43,12 @@ test('INV-14: rejects a term start whose previous epoch is not lower, or implaus
 });
 
 const [first] = firstMembership(['eu', 'us'], ['ap']);
-const record: JsonObject = { number: 1, members: ['eu', 'us'], witnesses: ['ap'], stopped: [] };
+const record: JsonObject = { number: 1, voters: ['eu', 'us'], witnesses: ['ap'], stopped: [] };
 
 test('memberships are decoded to what was encoded', () => {
   const known = [first, { ...first, number: 2, stopped: ['us'] }] as const;
   expect(parseProposal(writeMemberships(known))).toEqual(known);
-  expect(readMemberships({ records: [record] })).toEqual([{ ...first, members: ['eu', 'us'] }]);
+  expect(readMemberships({ records: [record] })).toEqual([{ ...first, voters: ['eu', 'us'] }]);
   expect(readMemberships(undefined)).toBeUndefined();
 });
 
@@ -60,11 +60,11 @@ test.each<[string, Json]>([
   ['an empty object', [{}]],
   ['a text', ['x']],
   ['a list', [[]]],
-  ['no members', [{ ...record, members: [] }]],
-  ['members that are no names', [{ ...record, members: ['eu', 7] }]],
-  ['a member without a name', [{ ...record, members: ['eu', ''] }]],
+  ['no voters', [{ ...record, voters: [] }]],
+  ['voters that are no names', [{ ...record, voters: ['eu', 7] }]],
+  ['a voter without a name', [{ ...record, voters: ['eu', ''] }]],
   ['witnesses that are no list', [{ ...record, witnesses: 'ap' }]],
-  ['no list of stopped regions', [{ number: 1, members: ['eu'], witnesses: [] }]],
+  ['no list of stopped regions', [{ number: 1, voters: ['eu'], witnesses: [] }]],
   ['a number that is text', [{ ...record, number: '1' }]],
   ['a first number that is not 1', [{ ...record, number: 2 }]],
   ['a gap', [record, { ...record, number: 3 }]],

@@ -9,7 +9,7 @@ import type { EntityType } from '../entity/entity-type.js';
 import { lastWriterWins } from '../crdt/policies.js';
 import type { Membership, Memberships } from './membership.js';
 
-/** System entity of a shard. Its events are the shard's term starts. Declared types cannot have this name. */
+/** Internal entity of a shard. Its events are the shard's term starts. Declared types cannot have this name. */
 const shardType = 'atoll.shard';
 const termStartField = 'term-start';
 
@@ -73,7 +73,7 @@ export function readTermStart({ entity, epoch: text, changes, dot, shard }: Even
   return { epoch, leader: dot.actor, seq: dot.seq, previousEpoch: previous, previousSeq };
 }
 
-/** System entity with the records of type moves in a shard. Declared types cannot have this name. */
+/** Internal entity with the records of type moves in a shard. Declared types cannot have this name. */
 const typeMovesType = 'atoll.type';
 const moveField = 'move';
 
@@ -98,7 +98,7 @@ export type WrittenRecord = { readonly type: string; readonly phase: number } & 
 /**
  * The parts of the event that records a type move.
  *
- * @param unique distinguishes repeated attempts of a leader
+ * @param unique distinguishes the attempts of a leader
  */
 export function writeTypeRecord(
   record: WrittenRecord,
@@ -145,7 +145,7 @@ export function strongEventOf({ dot, epoch: text }: Event): StrongEvent | undefi
 const membershipTypeName = 'atoll.membership';
 const recordsField = 'records';
 
-/** The strong entity that stores the memberships. Its shard is the system shard. */
+/** The strong entity that stores the memberships. Its shard is the membership shard. */
 export const membershipEntity: EntityRef = { type: membershipTypeName, id: 'strong' };
 
 /** Internal type, not accessible to clients. Declared types cannot have this name. */
@@ -166,9 +166,9 @@ export function writeMemberships(records: Memberships): JsonObject & {
   readonly field: string;
   readonly op: string;
 } {
-  const value = records.map(({ number, members, witnesses, stopped }): JsonObject => ({
+  const value = records.map(({ number, voters, witnesses, stopped }): JsonObject => ({
     number,
-    members: [...members],
+    voters: [...voters],
     witnesses: [...witnesses],
     stopped: [...stopped],
   }));
@@ -206,10 +206,10 @@ function decodeMemberships(json: Json | undefined): Memberships | undefined {
  */
 function decodeMembership(json: Json, expected: number): Membership | undefined {
   if (!isObject(json)) return undefined;
-  const { number, members, witnesses, stopped } = json;
-  if (number !== expected || !isRegionList(members) || members.length === 0) return undefined;
+  const { number, voters, witnesses, stopped } = json;
+  if (number !== expected || !isRegionList(voters) || voters.length === 0) return undefined;
   return isRegionList(witnesses) && isRegionList(stopped)
-    ? { number, members, witnesses, stopped }
+    ? { number, voters, witnesses, stopped }
     : undefined;
 }
 

@@ -12,35 +12,35 @@ import type { Event } from '../events/event.js';
 import { stronglyConnected } from './strongly-connected.js';
 
 /** The events of one command. The identity of the array stands for the command. */
-export type Copies = readonly Pick<Event, 'dot' | 'context'>[];
+export type Attempts = readonly Pick<Event, 'dot' | 'context'>[];
 
 /**
  * Gives each command a number for sorting. A command has a greater one than those that it had seen, directly or through
  * other given commands. Commands that had seen each other in this way form a cycle, and have the same number.
  *
- * Only retried commands make cycles: a region executes A and then B, and another one repeats them in the other order.
+ * Only retried commands make cycles: a region executes A and then B, and another one retries them in the other order.
  *
- * @param retried each command with several copies, once
+ * @param retried each command with several attempts, once
  */
-export function causalRanks(retried: readonly Copies[]): (command: Copies) => number {
-  const byActor = new Map<Actor, { readonly seq: number; readonly command: Copies }[]>();
+export function causalRanks(retried: readonly Attempts[]): (command: Attempts) => number {
+  const byActor = new Map<Actor, { readonly seq: number; readonly command: Attempts }[]>();
   for (const command of retried)
     for (const { dot } of command) getOrPut(byActor, dot.actor, () => []).push({ seq: dot.seq, command });
-  for (const copies of byActor.values()) copies.sort((a, b) => a.seq - b.seq);
+  for (const attempts of byActor.values()) attempts.sort((a, b) => a.seq - b.seq);
 
-  /** For each context of a command, the last retried command of each actor. Its copy there has seen the earlier ones. */
-  function* lastSeenBy(command: Copies): Generator<Copies, void> {
+  /** For each context of a command, the last retried command of each actor. The attempt in that context has seen the earlier ones. */
+  function* lastSeenBy(command: Attempts): Generator<Attempts, void> {
     for (const { context } of command) {
-      for (const [actor, copies] of byActor) {
-        const last = copies[firstAbove(copies, seqOf(context, actor), ({ seq }) => seq) - 1];
+      for (const [actor, attempts] of byActor) {
+        const last = attempts[firstAbove(attempts, seqOf(context, actor), ({ seq }) => seq) - 1];
         if (last) yield last.command;
       }
     }
   }
 
-  /** For each retried command, its copies and all that it had seen, directly or through others. */
-  const pasts = new Map<Copies, VersionVector>();
-  function pastOf(command: Copies): VersionVector {
+  /** For each retried command, its attempts and all that it had seen, directly or through others. */
+  const pasts = new Map<Attempts, VersionVector>();
+  function pastOf(command: Attempts): VersionVector {
     let past = emptyVector;
     for (const { dot, context } of command) past = withDot(union(past, context), dot);
     for (const seen of lastSeenBy(command)) past = union(past, pasts.get(seen) ?? emptyVector);

@@ -5,7 +5,7 @@ import type { Event } from '../events/event.js';
 import { causalRanks } from './causal-ranks.js';
 import {
   commandKey,
-  copiesByDot,
+  attemptsByDot,
   groupIntoCommands,
   happenedBefore,
   retriedByDot,
@@ -16,22 +16,22 @@ import {
 const mutationFrom = (region: string): string => `${region}.01900000-0000-7000-8000-000000000001`;
 
 const namesOf = (commands: readonly ExecutedCommand[]): readonly string[] =>
-  commands.map(({ copies }) => copies.map(({ dot }) => formatDot(dot, 0).replace('~1:0', '')).join(' '));
+  commands.map(({ attempts }) => attempts.map(({ dot }) => formatDot(dot, 0).replace('~1:0', '')).join(' '));
 
 test('the event from the origin region of the mutation id is canonical, whatever its dot', () => {
   const mutation = mutationFrom('us');
-  const copies = [
+  const attempts = [
     eventOf('ap:1', { mutation }),
     eventOf('us:4', { mutation }),
     eventOf('eu:2', { mutation }),
   ];
-  expect(namesOf(groupIntoCommands(copies))).toEqual(['us:4 ap:1 eu:2']);
+  expect(namesOf(groupIntoCommands(attempts))).toEqual(['us:4 ap:1 eu:2']);
 });
 
 test('without an event from the origin region, the event with the lowest dot is canonical', () => {
   for (const mutation of [mutationFrom('sa'), 'a bare key']) {
-    const copies = [eventOf('us:1', { mutation }), eventOf('eu:9', { mutation })];
-    expect(namesOf(groupIntoCommands(copies))).toEqual(['eu:9 us:1']);
+    const attempts = [eventOf('us:1', { mutation }), eventOf('eu:9', { mutation })];
+    expect(namesOf(groupIntoCommands(attempts))).toEqual(['eu:9 us:1']);
   }
 });
 
@@ -52,7 +52,7 @@ test('events of one mutation id of two access tokens are different commands', ()
   expect(groupIntoCommands([cart, billing])).toHaveLength(1);
 });
 
-test('the same event twice is one copy', () => {
+test('the same event twice is one attempt', () => {
   const event = eventOf('us:1');
   expect(namesOf(groupIntoCommands([event, event]))).toEqual(['us:1']);
 });
@@ -64,7 +64,7 @@ test('commands are returned in a causal order', () => {
   expect(namesOf(groupIntoCommands([late, early, other]))).toEqual(['eu:5', 'us:1', 'us:2']);
 });
 
-test('two retried commands are concurrent if not every copy of one had seen a copy of the other', () => {
+test('two retried commands are concurrent if not every attempt of one had seen an attempt of the other', () => {
   const x = { mutation: 'x' };
   const y = { mutation: 'y' };
   const commands = groupIntoCommands([
@@ -106,7 +106,7 @@ test('a cycle can have thousands of commands', () => {
   ]);
 });
 
-test('a context covers a command if it has any copy, and a retried command covers what one of its copies had seen', () => {
+test('a context covers a command if it has any attempt, and a retried command covers what one of its attempts had seen', () => {
   const commands = groupIntoCommands([
     eventOf('us:1', { mutation: 'x' }),
     eventOf('eu:1', { mutation: 'x' }),
@@ -116,7 +116,7 @@ test('a context covers a command if it has any copy, and a retried command cover
   ]);
   const y = commands.find(({ canonical }) => canonical.mutation.id === 'y') as ExecutedCommand;
   expect(namesOf([y])).toEqual(['eu:2 us:2']);
-  const known = stampOf(y, copiesByDot(commands), retriedByDot(commands));
+  const known = stampOf(y, attemptsByDot(commands), retriedByDot(commands));
   const [x, other] = [
     { actor: 'eu~1', seq: 1 },
     { actor: 'ap~1', seq: 1 },

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { Json } from '../encoding/json.js';
-import { policyFromDescription, withoutSchemas } from './from-description.js';
+import { policyFromDescription, withoutValueSchemas } from './from-description.js';
 import * as policies from './policies.js';
 import type { AnyPolicy, ValueSchema } from './policy.js';
 
@@ -28,9 +28,9 @@ const samples: readonly AnyPolicy[] = [
 it('makes every built-in policy from its description', () => {
   expect(new Set(samples.map(({ name }) => name))).toEqual(builtInPolicyNames);
   for (const { name, version, description } of samples) {
-    const made = policyFromDescription(withoutSchemas(description));
+    const made = policyFromDescription(withoutValueSchemas(description));
     expect([made?.name, made?.version]).toEqual([name, version]);
-    expect(withoutSchemas(made?.description ?? null)).toEqual(withoutSchemas(description));
+    expect(withoutValueSchemas(made?.description ?? null)).toEqual(withoutValueSchemas(description));
   }
 });
 

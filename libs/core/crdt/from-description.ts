@@ -17,11 +17,11 @@ import {
 } from './policies.js';
 import type { AnyPolicy } from './policy.js';
 
-/** The description of a policy without the schemas of its values. Only the region that accepts a value checks it. */
-export function withoutSchemas(description: Json): Json {
+/** The description of a policy without its value schemas. Only the region that accepts a value checks it. */
+export function withoutValueSchemas(description: Json): Json {
   if (!isObject(description)) return description;
   const { schema: _schema, of, ...rest } = description;
-  return of === undefined ? rest : { ...rest, of: withoutSchemas(of) };
+  return of === undefined ? rest : { ...rest, of: withoutValueSchemas(of) };
 }
 
 /**
@@ -35,7 +35,8 @@ export function policyFromDescription(description: Json): AnyPolicy | undefined 
   // Otherwise it has an option that this release does not know, or another version.
   const isSame =
     policy &&
-    canonicalText(withoutSchemas(policy.description)) === canonicalText(withoutSchemas(description));
+    canonicalText(withoutValueSchemas(policy.description)) ===
+      canonicalText(withoutValueSchemas(description));
   return isSame ? policy : undefined;
 }
 

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { valueByDefinition } from '@atoll/test/properties/entity-definition.js';
 import {
-  hasCopies,
+  hasDuplicates,
   historySteps,
   inRandomOrder,
   playHistory,
@@ -45,7 +45,7 @@ describe.each(Object.entries(policyCases))('%s', (name, { policy, definition, op
   ).map((steps) => playHistory(type, steps));
 
   test('INV-4: any causal order leads to the value of the definition and to the same stored bytes', () => {
-    const met = { copies: 0, deletes: 0, rebuilds: 0 };
+    const met = { attempts: 0, deletes: 0, rebuilds: 0 };
     fc.assert(
       fc.property(histories, fc.nat(), (events, seed) => {
         deepFreeze(events);
@@ -58,13 +58,13 @@ describe.each(Object.entries(policyCases))('%s', (name, { policy, definition, op
           const written = canonicalText(policy.writeChange(change));
           expect(canonicalText(policy.writeChange(policy.readChange(JSON.parse(written))))).toBe(written);
         }
-        if (hasCopies(events)) met.copies += 1;
+        if (hasDuplicates(events)) met.attempts += 1;
         if (replica.state.deletes.length > 0) met.deletes += 1;
         if (replica.rebuilds > 0) met.rebuilds += 1;
       }),
       { numRuns: runs },
     );
-    expect(met.copies, 'retries are common').toBeGreaterThan(runs / 10);
+    expect(met.attempts, 'retries are common').toBeGreaterThan(runs / 10);
     expect(met.deletes, 'deletes are common').toBeGreaterThan(runs / 10);
     expect(met.rebuilds, 'some states need their log').toBeGreaterThan(runs / 20);
   });

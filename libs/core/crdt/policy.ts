@@ -7,7 +7,7 @@
  * 1. Write it in `registers/`, `collections/` or a folder of its own, as a function that returns a `MergePolicy`. Name the
  *    paper. `registers/min-max-register.ts` is a short example without removals, `collections/flag.ts` one with removals.
  * 2. Add its function and its name to the registry, `policies.ts`.
- * 3. Add its declaration to `libs/schema/policies.ts`: the options a user can set, and the types of values and operations.
+ * 3. Add its function to `libs/schema/policies.ts`: the options a user can set, and the types of values and operations.
  * 4. Add its definition, a slow and obvious one, to `test/properties/policy-definitions.ts`. `policy.property.spec.ts` then
  *    compares both over generated histories with concurrent changes, retries, deletes and restarts.
  * 5. Write a spec beside the policy with `scenario()` (`test/properties/scenario.ts`): one test for each rule of its own,
@@ -15,7 +15,7 @@
  * 6. If concurrent changes can conflict, add the rule to `libs/checkers/history/field-rules.ts`, which checks the conflicts
  *    that a running service reports.
  * 7. Describe when to use it in `docs/guides/modelling.md`, and its operations in `docs/reference/api.md`. Name it in
- *    `test/docs/reference-pages.spec.ts`.
+ *    `test/docs/references.spec.ts`.
  *
  * Once there are events of a policy, its meaning must not change: add a new policy instead.
  */
@@ -25,36 +25,36 @@ import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import type { Event } from '../events/event.js';
-import type { Copies } from './causal-ranks.js';
+import type { Attempts } from './causal-ranks.js';
 
 /**
  * A change with the causality that a policy needs to apply it.
  *
- * A command that was retried in several regions has several events, its copies (PROTOCOL §5). A policy sees one change, that
- * of the latest copy. A change also covers the dot of its own event, because the state under that dot comes from an earlier
+ * A command that was retried in several regions has several events, one for each attempt (PROTOCOL §5). A policy sees one change, that
+ * of the latest attempt. A change also covers the dot of its own event, because the state under that dot comes from an earlier
  * change of the same event.
  */
 export interface StampedChange<Change> {
   readonly change: Change;
   /** The dot of the canonical event. */
   readonly dot: Dot;
-  /** The time of the latest copy. */
+  /** The time of the latest attempt. */
   readonly time: HybridTimestamp;
-  /** The copy that contains the change. */
+  /** The attempt that contains the change. */
   readonly event: Pick<Event, 'dot' | 'time' | 'context' | 'observed'>;
-  /** All copies of a retried command. Absent if there is only one, as always outside of `rebuild`. */
-  readonly copies?: Copies;
+  /** All attempts of a retried command. Absent if there is only one, as always outside of `rebuild`. */
+  readonly attempts?: Attempts;
   /**
-   * True if the change came after the dot: a copy had seen it. Of two commands that had seen each other, only the later one
+   * True if the change came after the dot: an attempt had seen it. Of two commands that had seen each other, only the later one
    * covers the other. A change replaces or removes what it covers.
    */
   readonly covers: (dot: Dot) => boolean;
   /**
-   * True if the contexts of all copies include the dot. Then every event that has seen the change has seen the dot too. So for
-   * commands with one copy, a removal stands for the earlier removals that it covers in this sense.
+   * True if the contexts of all attempts include the dot. Then every event that has seen the change has seen the dot too. So for
+   * commands with one attempt, a removal stands for the earlier removals that it covers in this sense.
    */
-  readonly everyCopyCovers: (dot: Dot) => boolean;
-  /** True if the client had read the dot, for one of the copies. A multi-value write replaces what it observes. */
+  readonly everyAttemptCovers: (dot: Dot) => boolean;
+  /** True if the client had read the dot, for one of the attempts. A multi-value write replaces what it observes. */
   readonly observes: (dot: Dot) => boolean;
   /** Maps the dot of a duplicate to that of its canonical event, and any other dot to itself. */
   readonly canonicalDotOf: (dot: Dot) => Dot;
@@ -64,7 +64,7 @@ export interface StampedChange<Change> {
    */
   readonly isEffective: boolean;
   /**
-   * `duplicate`: the change has no effect, because another copy counts (`dot` and `time` are those of the command) or because
+   * `duplicate`: the change has no effect, because another attempt counts (`dot` and `time` are those of the command) or because
    * a delete-wins delete ignores the command. Only policies with `appliesDuplicates` receive such changes.
    */
   readonly role: 'canonical' | 'duplicate';
@@ -117,7 +117,7 @@ export interface DecisionStamp {
   readonly time: HybridTimestamp;
   /** True if the client sent the version it had read (`observed`). */
   readonly hasObserved: boolean;
-  /** Absent unless the entity has events that `observed` lacks. */
+  /** Absent unless the entity has events that `observed` does not have. */
   readonly unreadEvents?: UnreadEvents | undefined;
   /** Default: `noClusterView`. */
   readonly cluster?: ClusterView;
@@ -126,7 +126,7 @@ export interface DecisionStamp {
 /** The events of an entity that a client had not read when it made its operation. */
 export interface UnreadEvents {
   /**
-   * True if the last of these commands of an actor is unread, or a copy of any of them. The range may contain commands that
+   * True if the last of these commands of an actor is unread, or another attempt of any of them. The range may contain commands that
    * changed other fields.
    */
   readonly includesAny: (actor: Actor, seqs: { readonly first: number; readonly last: number }) => boolean;
@@ -142,7 +142,7 @@ export interface Rejection {
     | 'out_of_range'
     | 'observed_required'
     | 'precondition_failed'
-    | 'insufficient_rights'
+    | 'insufficient_escrow'
     | 'not_yet_stable'
     | 'reservation_not_found'
     | 'reservation_in_other_region'
@@ -151,8 +151,8 @@ export interface Rejection {
   readonly detail: string;
   /** JSON pointer into the operation (`/value/name`); '' for the whole operation. */
   readonly path: string;
-  /** Further members of the problem that the client receives. */
-  readonly members?: JsonObject;
+  /** Further properties of the problem that the client receives. */
+  readonly properties?: JsonObject;
 }
 
 export type Decision<Change> = { readonly kind: 'accepted'; readonly change: Change } | Rejection;
@@ -235,13 +235,13 @@ export interface MergePolicy<State = unknown, Change = unknown> {
   decide(state: State, operation: Operation, stamp: DecisionStamp): Decision<Change>;
 
   /**
-   * Reads a change that a peer sent; `undefined` if it cannot be applied (INV-14). The schema of the field is not asked again: only
+   * Reads a change that a peer sent; `undefined` if it cannot be applied (INV-14). The value schema of the field is not asked again: only
    * `decide` checks values.
    */
   readChange(json: Json): Change | undefined;
   writeChange(change: Change): Json;
 
-  /** Applies one change. `needsRebuild`: the state lacks the necessary detail and must be computed from the log (§4). */
+  /** Applies one change. `needsRebuild`: the state does not have the necessary detail and must be computed from the log (§4). */
   apply(state: State, stamped: StampedChange<Change>): State | NeedsRebuild;
 
   /** Removes the contributions that a delete of the entity, or the removal of a map key, had seen. */
@@ -305,8 +305,8 @@ export interface MergePolicy<State = unknown, Change = unknown> {
 }
 
 /**
- * The compact state lacks the detail to apply a change: rebuild the field from the log. A registered symbol, because a
- * declaration may bring policies of another copy of this package.
+ * The compact state does not have the detail to apply a change: rebuild the field from the log. A registered symbol, because a
+ * schema may bring policies of another copy of this package.
  */
 export const needsRebuild = Symbol.for('atoll.needsRebuild');
 export type NeedsRebuild = typeof needsRebuild;
@@ -336,7 +336,7 @@ export function isNoop<State, Change>(
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- TypeScript has no existential types
 export type AnyPolicy = MergePolicy<any, any>;
 
-/** The declared schema of a register. `check` may change a value, for example apply defaults. */
+/** The value schema of a register. `check` may change a value, for example apply defaults. */
 export interface ValueSchema {
   readonly description: Json;
   check(

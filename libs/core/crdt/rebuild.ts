@@ -22,16 +22,16 @@ export function applyInOrder<State, Change>(
 
 /**
  * Sorts the changes of one value: each comes after those that it had seen, and those of a cycle are in the order of their
- * latest copies. A write replaces only earlier ones, so the writes of a cycle cannot all replace each other (PROTOCOL §5).
+ * latest attempts. A write replaces only earlier ones, so the writes of a cycle cannot all replace each other (PROTOCOL §5).
  *
  * The order of the entity's commands does not serve, because changes of other values would close cycles.
  */
 function inCausalOrder<Change>(log: readonly StampedChange<Change>[]): readonly StampedChange<Change>[] {
-  const retried = new Set(log.map(({ copies }) => copies).filter((copies) => copies !== undefined));
+  const retried = new Set(log.map(({ attempts }) => attempts).filter((attempts) => attempts !== undefined));
   if (retried.size === 0) return log;
   const rankOf = causalRanks([...retried]);
   return log
-    .map((stamped) => ({ stamped, rank: rankOf(stamped.copies ?? [stamped.event]) }))
+    .map((stamped) => ({ stamped, rank: rankOf(stamped.attempts ?? [stamped.event]) }))
     .sort((a, b) => a.rank - b.rank || compareEvents(a.stamped.event, b.stamped.event))
     .map(({ stamped }) => stamped);
 }

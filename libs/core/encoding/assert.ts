@@ -1,11 +1,11 @@
 /**
  * A broken invariant: a programming error. It stops the process, except while an item of a batch is decided or a message of
- * another region is received: then it refuses that item, or ends the stream of messages.
+ * another region is received: then it rejects that item, or ends the stream of messages.
  */
 export class InvariantViolation extends Error {
   override readonly name = 'InvariantViolation';
 
-  /** Compares names, because a declaration may bring policies of another copy of this package. */
+  /** Compares names, because a schema may bring policies of another copy of this package. */
   static override [Symbol.hasInstance](value: unknown): boolean {
     return value instanceof Error && value.name === 'InvariantViolation';
   }

@@ -15,7 +15,7 @@ describe('base64', () => {
   });
 
   it.each(['A', 'AA', 'AA=', 'A===', 'AAA*', 'AA==AA==', 'AB==', 'AAB=', 'AA é', '====', 'AAAA\n'])(
-    'refuses %j',
+    'rejects %j',
     (text) => {
       expect(decodeBase64(text)).toBeUndefined();
     },

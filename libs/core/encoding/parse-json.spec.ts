@@ -46,14 +46,14 @@ describe('JSON with escaped keys', () => {
     );
     const text = fc.array(piece, { maxLength: 12 }).map((pieces) => `{"\\n":${pieces.join('')}`);
     const law = fc.property(text, (malformed) => {
-      let refused: string | undefined;
+      let rejected: string | undefined;
       try {
         prime(malformed);
       } catch (error) {
-        refused = (error as Error).message;
+        rejected = (error as Error).message;
       }
-      if (refused === undefined) expect(parseJson(malformed)).toEqual(prime(malformed));
-      else expect(() => parseJson(malformed)).toThrow(new SyntaxError(refused));
+      if (rejected === undefined) expect(parseJson(malformed)).toEqual(prime(malformed));
+      else expect(() => parseJson(malformed)).toThrow(new SyntaxError(rejected));
     });
     fc.assert(law, { numRuns: 20_000 });
   });

@@ -31,9 +31,9 @@ const outcome = (
   type: EntityType,
   before: readonly Event[],
   event: Event,
-  copies: readonly Dot[] = [],
+  attempts: readonly Dot[] = [],
 ): string => {
-  const result = applyEvent(type, applied(type, before), event, copies);
+  const result = applyEvent(type, applied(type, before), event, attempts);
   return result.kind === 'applied' ? 'applied' : result.reason;
 };
 
@@ -137,11 +137,11 @@ test('a duplicate that is stored but not applied needs no rebuild', () => {
 
 test('after a retried command, deletes and removals need a rebuild unless they have seen everything', () => {
   const mutation = 'a retried command';
-  const copies = [
+  const attempts = [
     eventOf('us:1', { mutation, changes: [tag('add', 'a')] }),
     eventOf('eu:1', { mutation, changes: [tag('add', 'a')] }),
   ];
-  const state = rebuildFromLog(updateWins, copies);
+  const state = rebuildFromLog(updateWins, attempts);
   const kindsWith = (context: string): readonly string[] =>
     [
       eventOf('us:2', { context, changes: [like(1), set('tea'), tag('add', 'a')] }),
@@ -152,7 +152,7 @@ test('after a retried command, deletes and removals need a rebuild unless they h
   expect(kindsWith('us:1 eu:1')).toEqual(['applied', 'applied', 'applied']);
 });
 
-test('two retried writes that each saw a copy of the other are concurrent', () => {
+test('two retried writes that each saw an attempt of the other are concurrent', () => {
   const x = { mutation: 'x', changes: [set('x')] };
   const y = { mutation: 'y', changes: [set('y')] };
   const events = [

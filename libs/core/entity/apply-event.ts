@@ -30,22 +30,23 @@ const rebuildForDetail: Rebuild = { kind: 'rebuild', reason: 'missing-detail' };
 /**
  * Applies an event that is ready (INV-6) to an entity. An event that was applied before changes nothing.
  *
- * @param copies dots of the other stored events of the same command, applied or not
+ * @param attempts dots of the other stored events of the same command, applied or not
  */
 export function applyEvent(
   type: EntityType,
   state: EntityState,
   event: Event,
-  copies: readonly Dot[],
+  attempts: readonly Dot[],
 ): Applied | Rebuild {
   if (includes(state.seen, event.dot)) return { kind: 'applied', state };
   if (event.erasure !== undefined || isErased(event, state.erased?.by))
     return { kind: 'applied', state: applyErased(state, [event]) };
-  if (copies.some((copy) => includes(state.seen, copy))) return { kind: 'rebuild', reason: 'duplicate' };
+  if (attempts.some((attempt) => includes(state.seen, attempt)))
+    return { kind: 'rebuild', reason: 'duplicate' };
   const seen = withDot(state.seen, event.dot);
   const events = state.events + 1;
-  const stamp = stampOfEvent(event, state.copies);
-  const removesWholePrefixes = state.copies.size === 0 || covers(event.context, state.seen);
+  const stamp = stampOfEvent(event, state.attempts);
+  const removesWholePrefixes = state.attempts.size === 0 || covers(event.context, state.seen);
   if (event.kind === 'delete')
     return applyDelete(type, { ...state, seen, events }, { stamp, removesWholePrefixes });
   if (type.onDelete === 'delete-wins' && !state.deletes.every(stamp.covers)) {
@@ -113,7 +114,7 @@ function applyChanges(
   return fields;
 }
 
-/** Applies a delete whose command has no other copy. No applied event has seen it yet. */
+/** Applies a delete whose command has no other attempt. No applied event has seen it yet. */
 function applyDelete(
   type: EntityType,
   state: EntityState,

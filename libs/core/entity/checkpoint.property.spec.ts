@@ -30,7 +30,7 @@ const exchange: readonly HistoryStep[] = [0, 1, 2, 3, 0, 1, 2].map((from) => ({
   count: 1_000,
 }));
 
-/** With a lease, only a delete can have copies. Random steps rarely bring one into a checkpoint. */
+/** With a lease, only a delete can have duplicates. Random steps rarely bring one into a checkpoint. */
 const retriedDelete: readonly CounterStep[] = [
   { kind: 'delete', region: 0 },
   { kind: 'retry', region: 1, command: 0 },

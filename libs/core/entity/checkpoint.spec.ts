@@ -43,7 +43,7 @@ test('ignores a stored event of an unknown field while it looks for removals', (
 });
 
 test.each(['pending', 'applied'])(
-  'counts a lost copy of a command in the checkpoint once, when it is %s',
+  'counts a lost attempt of a command in the checkpoint once, when it is %s',
   (phase) => {
     const { policy } = policyCases.counter as (typeof policyCases)[string];
     const type = entityTypeOf({ likes: policy });

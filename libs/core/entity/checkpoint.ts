@@ -69,7 +69,7 @@ export function canRebuildFrom(
 export interface CheckpointTarget {
   /** The last events that it may contain. */
   readonly upTo: VersionVector;
-  /** The entity as it is now. Events that it lacks have seen everything in `upTo`, or are pending. */
+  /** The entity as it is now. Events that it is missing have seen everything in `upTo`, or are pending. */
   readonly current: EntityState;
   /** Events that will be applied next. */
   readonly pending: readonly Event[];
@@ -112,7 +112,14 @@ export function* advanceCheckpoint(
   const discarding = discardingEventsIn(type, current);
   // Such an event can be discarded itself, until all other events have seen it.
   if (!discarding.every((dot) => includes(upTo, dot))) return { state: from.state, known };
-  const advance = { type, upTo: withWholeCommands(upTo, current.copies), current, pending, known, pageSize };
+  const advance = {
+    type,
+    upTo: withWholeCommands(upTo, current.attempts),
+    current,
+    pending,
+    known,
+    pageSize,
+  };
   // Step 1 does not hold for a discarding event, which can alter what it has seen.
   const { state, isComplete } =
     discarding.length === 0
@@ -124,12 +131,12 @@ export function* advanceCheckpoint(
 }
 
 /**
- * As `advanceCheckpoint`, but starts again from the base at an event that has not seen the checkpoint. Such an event was lost in an
- * unnoticed restore, and has returned (PROTOCOL §4). It may be a copy of a command in the checkpoint, or remove a part of it.
+ * As `advanceCheckpoint`, but starts again from the base snapshot at an event that has not seen the checkpoint. Such an event was lost in an
+ * unnoticed restore, and has returned (PROTOCOL §4). It may be another attempt of a command in the checkpoint, or remove a part of it.
  */
-export function* advanceCheckpointOrBase(
+export function* advanceCheckpointOrBaseSnapshot(
   type: EntityType,
-  { checkpoint, base }: { readonly checkpoint: Checkpoint; readonly base: Checkpoint },
+  { checkpoint, baseSnapshot }: { readonly checkpoint: Checkpoint; readonly baseSnapshot: Checkpoint },
   target: CheckpointTarget,
   pageSize: number,
 ): Reading<Checkpoint> {
@@ -137,12 +144,12 @@ export function* advanceCheckpointOrBase(
   const hasMissed = ({ dot, context }: Event): boolean =>
     includes(known, dot) && !includes(checkpoint.known, dot) && !covers(context, checkpoint.state.seen);
   const steps = advanceCheckpoint(type, checkpoint, target, pageSize);
-  for (let events = target.pending; checkpoint === base || !events.some(hasMissed);) {
+  for (let events = target.pending; checkpoint === baseSnapshot || !events.some(hasMissed);) {
     const step = steps.next(events);
     if (step.done) return step.value;
     events = yield step.value;
   }
-  return yield* advanceCheckpoint(type, base, target, pageSize);
+  return yield* advanceCheckpoint(type, baseSnapshot, target, pageSize);
 }
 
 function* addSeenEvents(
@@ -160,12 +167,12 @@ function* addSeenEvents(
   }
 }
 
-/** The events above a vector that can remove what others contribute. A copy of a retried command can replace another copy. */
+/** The events above a vector that can remove what others contribute. An attempt of a retried command can replace another attempt. */
 function* readRemovals(advance: Advance, from: VersionVector): Reading<readonly Event[]> {
   const { type, current, pending, pageSize } = advance;
   const pendingCommands = new Set(pending.map(commandKey));
   const isRetried = (event: Event): boolean =>
-    current.copies.has(dotKey(event.dot)) || pendingCommands.has(commandKey(event));
+    current.attempts.has(dotKey(event.dot)) || pendingCommands.has(commandKey(event));
   const removals: Event[] = [];
   for (let above = from; ;) {
     const { events, unread } = yield* readPage(advance, { above, limit: pageSize });
@@ -185,14 +192,14 @@ function* addRemainingEvents(
     const { events, readUpTo } = yield* readPage(advance, { above: state.seen, limit });
     const next = stateAfter(type, [...events, ...pending, ...removals], readUpTo, state);
     if (covers(readUpTo, upTo)) return next;
-    // A retried command needs what all of its copies had seen, which can be beyond the page.
+    // A retried command needs what all of its attempts had seen, which can be beyond the page.
     limit = next === state ? 4 * limit : pageSize;
     state = next;
   }
 }
 
 interface Page {
-  /** Only known events. Others may be quarantined, with fields that the type lacks. */
+  /** Only known events. Others may be quarantined, with fields that the type does not have. */
   readonly events: readonly Event[];
   /** The last event of each actor that may have further ones. It stands for these, which have seen more. */
   readonly unread: readonly Event[];
@@ -211,7 +218,7 @@ function* readPage({ upTo, known, current }: Advance, request: PageRequest): Rea
   };
 }
 
-/** The erasure may be in a later page. An erased event has no changes, and is no copy of another one. */
+/** The erasure may be in a later page. An erased event has no changes, and is not a duplicate of another one. */
 function blankIfErased(event: Event, { erased }: EntityState): Event {
   if (!isErased(event, erased?.by)) return event;
   return { ...event, changes: [], mutation: { id: dotKey(event.dot), digest: '' } };
@@ -264,8 +271,8 @@ export function canStartFrom(type: EntityType, { fields }: EntityState): boolean
 }
 
 /**
- * The greatest vector up to `upTo` that contains the causes of all its events. A command is in it if one of its copies is.
- * What the other copies had seen must then be in it too.
+ * The greatest vector up to `upTo` that contains the causes of all its events. A command is in it if one of its attempts is.
+ * What the other attempts had seen must then be in it too.
  */
 function checkpointVector(events: readonly Event[], upTo: VersionVector, from: VersionVector): VersionVector {
   const seen = lastOf(events, emptyVector);
@@ -275,8 +282,8 @@ function checkpointVector(events: readonly Event[], upTo: VersionVector, from: V
     isLowered = false;
     // The latest first: with them, those that they had seen may be left out too.
     for (const command of commands.toReversed()) {
-      const within = command.copies.filter(({ dot }) => includes(through, dot));
-      if (within.length === 0 || command.copies.every(({ context }) => covers(through, context))) continue;
+      const within = command.attempts.filter(({ dot }) => includes(through, dot));
+      if (within.length === 0 || command.attempts.every(({ context }) => covers(through, context))) continue;
       through = union(
         from,
         withoutDots(

@@ -55,15 +55,15 @@ export interface RejectedCommand {
   /** JSON pointer into the command, for example `/operations/3/value/name`. */
   readonly path: string;
   readonly detail: string;
-  /** Further members of the problem that the client receives. */
-  readonly members?: JsonObject;
+  /** Further properties of the problem that the client receives. */
+  readonly properties?: JsonObject;
 }
 
 /** The text of the error `unknown_field`: no region declares the field, or the code of this one does not. */
 export function unknownField({ name: type, fields }: EntityType, name: string): string {
   const { declaredIn, declared: ownPolicy, isRemoved } = fields.get(name) ?? {};
   if (isRemoved)
-    return `${type}.${name} was removed from the declaration. Clients can only clear it, with the value null.`;
+    return `${type}.${name} was removed from the schema. Clients can only clear it, with the value null.`;
   if (ownPolicy !== undefined)
     return `An earlier release declared ${type}.${name} with another policy. Clients can write it when a second region has this release.`;
   if (declaredIn) {
@@ -102,7 +102,7 @@ export function decideChange(
   const { dot, time, cluster = noClusterView } = stamp;
   const unreadEvents = stamp.observed && findUnread(state, stamp.observed);
   const decisionStamp: DecisionStamp = { dot, time, hasObserved: command.hasObserved, unreadEvents, cluster };
-  const commandStamp = stampOfEvent(stamp, state.copies);
+  const commandStamp = stampOfEvent(stamp, state.attempts);
   /** Field states after the previous operations, for later operations on the same field. */
   let newStates: Map<string, unknown> | undefined;
   const changes: FieldChange[] = [];
@@ -160,16 +160,16 @@ export function decideChange(
 }
 
 function findUnread(
-  { seen, copies, deletes }: EntityState,
+  { seen, attempts, deletes }: EntityState,
   observed: VersionVector,
 ): UnreadEvents | undefined {
   if (covers(observed, seen)) return undefined;
   const isUnread = (dot: Dot): boolean => includes(seen, dot) && !includes(observed, dot);
-  const withUnreadCopy = [...copies.values()].filter((dots) => dots.some(isUnread)).flat();
+  const withUnreadAttempt = [...attempts.values()].filter((dots) => dots.some(isUnread)).flat();
   return {
     includesAny: (actor, { first, last }) =>
       isUnread({ actor, seq: last }) ||
-      withUnreadCopy.some((dot) => dot.actor === actor && dot.seq >= first && dot.seq <= last),
+      withUnreadAttempt.some((dot) => dot.actor === actor && dot.seq >= first && dot.seq <= last),
     mayRemove: deletes.some(isUnread),
   };
 }

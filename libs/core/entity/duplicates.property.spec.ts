@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { receive, storedBytes, emptyReplica, rebuild, restart } from '@atoll/test/properties/replica.js';
 import {
   randomBelow,
-  hasCopies,
+  hasDuplicates,
   hasReusedKeys,
   historySteps,
   inRandomOrder,
@@ -51,7 +51,7 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
           );
         }
         expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
-        if (hasCopies(events)) retried += 1;
+        if (hasDuplicates(events)) retried += 1;
         if (hasReusedKeys(events)) reused += 1;
         if (hasCycle(events)) cycles += 1;
       }),
@@ -59,7 +59,7 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     );
     expect(retried, 'retries are common').toBeGreaterThan(runs / 2);
     expect(reused, 'idempotency keys are used again').toBeGreaterThan(runs / 50);
-    expect(cycles, 'commands are repeated in different orders').toBeGreaterThan(runs / 20);
+    expect(cycles, 'commands are retried in different orders').toBeGreaterThan(runs / 20);
   });
 }
 

@@ -65,7 +65,7 @@ test('a state is decoded to itself, and equal states have equal bytes', () => {
   const text = canonicalText(encodeEntity(type, state));
   expect(decodeEntity(type, JSON.parse(text))).toEqual(state);
   expect(canonicalText(encodeEntity(type, rebuildFromLog(type, events.toReversed())))).toBe(text);
-  expect(state.copies.size).toBe(2);
+  expect(state.attempts.size).toBe(2);
   expect(state.deletes).toHaveLength(1);
 });
 

@@ -11,7 +11,7 @@ import { assert } from '../encoding/assert.js';
 import { decodeSession, encodeSession } from '../sessions/session-token.js';
 import { shardsMax } from '../events/sharding.js';
 import type { Json, JsonObject } from '../encoding/json.js';
-import type { CopiesByDot } from '../crdt/duplicates.js';
+import type { AttemptsByDot } from '../crdt/duplicates.js';
 import { type EntityType, type Field, fieldOf } from './entity-type.js';
 import type { ReadContext } from '../crdt/policy.js';
 import { decodeConflictSummary, encodeConflictSummary, type ConflictSummary } from './conflict-summary.js';
@@ -53,7 +53,7 @@ export interface EntityState {
    * Commands with several events: for the key of each event's dot, the dots of all of them, the canonical one
    * first. Usually empty.
    */
-  readonly copies: ReadonlyMap<string, readonly Dot[]>;
+  readonly attempts: ReadonlyMap<string, readonly Dot[]>;
   /** Absent if the entity was never erased. */
   readonly erased?: Erased;
   /**
@@ -83,7 +83,7 @@ export const emptyEntity: EntityState = {
   liveUpdates: emptyVector,
   deletes: [],
   fields: new Map(),
-  copies: new Map(),
+  attempts: new Map(),
 };
 
 /**
@@ -110,7 +110,7 @@ export function entityValue(
 
 /**
  * The value that is stored beside the state, for SQL views and indexes. It has only the fields that have a value of their own, so
- * it stays right when a release adds a field or changes a default. For a missing field, reads show `unwrittenValue`.
+ * it stays correct when a release adds a field or changes a default. For a missing field, reads show `unwrittenValue`.
  *
  * @returns `undefined` if the entity does not exist
  */
@@ -143,16 +143,16 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
     const { policy, revision } = fieldOf(type, name);
     encoded.push([storedName(name, revision), policy.encode(field)]);
   }
-  const copies = copiesOfCommands(state.copies).map((group) => group.map(encodeDot));
+  const attempts = attemptsOfCommands(state.attempts).map((group) => group.map(encodeDot));
   const deletes = state.deletes.toSorted(compareDots).map(encodeDot);
   const fields = Object.fromEntries(encoded);
   const revisions = deletes.length > 0 ? revisionsOf(type) : 0;
   // Keys are in canonical order, which makes `canonicalText` fast.
   if (!dependencies && !conflicts && !finalResolvers && !erased && areAllLive && revisions === 0)
-    return { copies, deletes, events, fields, seen: encodeVector(seen) };
+    return { attempts, deletes, events, fields, seen: encodeVector(seen) };
   return {
+    attempts,
     ...(conflicts && { conflicts: encodeConflictSummary(conflicts) }),
-    copies,
     deletes,
     ...(dependencies && { dependencies: encodeSession(dependencies) }),
     ...(erased && { erased: [encodeVector(erased.by), encodeVector(erased.events)] }),
@@ -180,13 +180,13 @@ export function revisionsOf({ fields }: EntityType): number {
   return sum;
 }
 
-const noCopies: readonly (readonly Dot[])[] = [];
+const noAttempts: readonly (readonly Dot[])[] = [];
 
-/** The dots of each command with several copies, once per command, the canonical one first. */
-function copiesOfCommands(copies: CopiesByDot): readonly (readonly Dot[])[] {
-  if (copies.size === 0) return noCopies;
+/** The dots of each command with several attempts, once per command, the canonical one first. */
+function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[] {
+  if (attempts.size === 0) return noAttempts;
   const groups: (readonly Dot[])[] = [];
-  for (const [key, group] of copies) {
+  for (const [key, group] of attempts) {
     const [canonical] = group;
     if (canonical !== undefined && dotKey(canonical) === key) groups.push(group);
   }
@@ -194,7 +194,7 @@ function copiesOfCommands(copies: CopiesByDot): readonly (readonly Dot[])[] {
 }
 
 /**
- * Version of what `encodeEntity` returns. Increase it when earlier states can no longer be decoded: a process then refuses to
+ * Version of what `encodeEntity` returns. Increase it when earlier states can no longer be decoded: a process then does not
  * start with a database that has them.
  */
 export const storedFormat = 3;
@@ -202,10 +202,10 @@ export const storedFormat = 3;
 /** Decodes a state that this region encoded itself. Malformed data throws an `InvariantViolation`. */
 export function decodeEntity(type: EntityType, json: Json): EntityState {
   const stored = storedObject(json);
-  const copies = new Map<string, readonly Dot[]>();
-  for (const group of storedArray(stored.copies)) {
+  const attempts = new Map<string, readonly Dot[]>();
+  for (const group of storedArray(stored.attempts)) {
     const dots = storedArray(group).map(decodeDot);
-    for (const dot of dots) copies.set(dotKey(dot), dots);
+    for (const dot of dots) attempts.set(dotKey(dot), dots);
   }
   const fields = new Map<string, unknown>();
   const deletes = storedArray(stored.deletes).map(decodeDot);
@@ -223,7 +223,7 @@ export function decodeEntity(type: EntityType, json: Json): EntityState {
     liveUpdates: stored.liveUpdates === undefined ? seen : decodeStoredVector(stored.liveUpdates),
     deletes,
     fields,
-    copies,
+    attempts,
     ...(stored.dependencies !== undefined && { dependencies: decodeDependencies(stored.dependencies) }),
     ...(stored.conflicts !== undefined && { conflicts: decodeConflictSummary(stored.conflicts) }),
     ...(stored.finalResolvers !== undefined && { finalResolvers: decodeStoredVector(stored.finalResolvers) }),

@@ -35,7 +35,7 @@ export interface Field {
   readonly disputedWith?: readonly string[];
 }
 
-/** An entity type: its declaration, and fields that other releases or regions declare (`known-types.ts`). */
+/** An entity type: its schema, and fields that other releases or regions declare (`known-types.ts`). */
 export interface EntityType {
   readonly name: string;
   readonly schemaVersion: number;
@@ -54,7 +54,7 @@ export interface EntityType {
   readonly expires?: true;
 }
 
-/** No younger event is deleted, so that a region can catch up from a backup of this age. */
+/** No younger event is compacted, so that a region can catch up from a backup of this age. */
 export const historyDaysMin = 7;
 
 /**
@@ -72,7 +72,7 @@ export function isDeclared({ fields }: EntityType): boolean {
 
 export type EntityTypes = ReadonlyMap<string, EntityType>;
 
-/** Whether any type is strong by its declaration. A type that is not may have been moved. */
+/** Whether any type is strong by its schema. A type that is not may have been moved. */
 export function hasStrongType(types: EntityTypes): boolean {
   for (const { consistency } of types.values()) if (consistency === 'strong') return true;
   return false;

@@ -71,7 +71,7 @@ export function countErased(
   return { ...emptyEntity, ...version, deletes, erased: { by, events: version.seen } };
 }
 
-/** What the region of an erasure signs. The signature can be checked without the stream, whose events may be deleted. */
+/** What the region of an erasure signs. The signature can be checked without the stream, whose events may be compacted. */
 export function erasureStatement({ entity, shard, dot, time, caller, note }: Event): string {
   const stated = { actor: dot.actor, caller: caller ?? null, id: entity.id, reason: note ?? null };
   const place = { seq: dot.seq, shard, type: entity.type, wallMillis: time.wallMillis };

@@ -6,7 +6,7 @@ import { isObject, type Json, type JsonObject } from '../encoding/json.js';
  * - `value`: the value is the key.
  * - `siblings`: the same, but of `{ siblings: […] }` each sibling is a key.
  * - `elements`: each element of the array is a key. An empty set has none.
- * - `bounded`: the member `value` of the object is the key.
+ * - `bounded`: the property `value` of the object is the key.
  */
 export type KeyShape = 'value' | 'siblings' | 'elements' | 'bounded';
 
@@ -14,7 +14,7 @@ export type IndexedField = {
   readonly name: string;
   readonly shape: KeyShape;
   /**
-   * Stands for the field if the stored value lacks it or has null: the default, or else the initial value of the policy. Reads show
+   * Stands for the field if the stored value does not have it or has null: the default, or else the initial value of the policy. Reads show
    * the same. For `bounded` it is the number.
    */
   readonly missing: Json;

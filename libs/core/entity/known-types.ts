@@ -1,13 +1,13 @@
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json } from '../encoding/json.js';
-import { policyFromDescription, withoutSchemas } from '../crdt/from-description.js';
+import { policyFromDescription, withoutValueSchemas } from '../crdt/from-description.js';
 import type { AnyPolicy } from '../crdt/policy.js';
 import { replacing } from '../crdt/replaced-policy.js';
 import type { EntityType, EntityTypes, Field } from './entity-type.js';
 import { combinePolicies, type FieldDescription, type TypeDescription } from './type-compatibility.js';
 
 /** What a process knows of the regions whose code declares a field. */
-export interface Declarations {
+export interface RegionSchemas {
   /** As far as they are known. */
   readonly declaredIn: (field: string) => readonly string[];
   readonly isConfigured: (region: string) => boolean;
@@ -24,7 +24,7 @@ export interface Declarations {
 export function withDescription(
   declared: EntityType | undefined,
   description: TypeDescription,
-  { declaredIn, isConfigured, isRemoved }: Declarations,
+  { declaredIn, isConfigured, isRemoved }: RegionSchemas,
 ): EntityType {
   const { name, schemaVersion, onDelete, consistency, partitionBy } = declared ?? description;
   const fields = new Map(declared?.fields);
@@ -64,7 +64,7 @@ function fieldOf(
   declared: Field | undefined,
   described: FieldDescription,
   declaredIn: readonly string[],
-  isConfigured: Declarations['isConfigured'],
+  isConfigured: RegionSchemas['isConfigured'],
 ): Field | undefined {
   const { fallback, revision } = described;
   const own = declared && policyWithStatuses(declared.policy, described.policy);
@@ -76,14 +76,14 @@ function fieldOf(
     policy: revision === undefined ? policy : replacing(policy),
     ...(revision !== undefined && { revision }),
     ...(described.isFinal === true && { isFinal: true }),
-    ...(declared && !own && { declared: withoutSchemas(declared.policy.description) }),
+    ...(declared && !own && { declared: withoutValueSchemas(declared.policy.description) }),
     ...(declared && disputedWith.length > 0 && { disputedWith }),
   };
 }
 
 /** The declared policy, with further statuses that its description has; `undefined` if the description is of another policy. */
 function policyWithStatuses(policy: AnyPolicy, described: Json): AnyPolicy | undefined {
-  const description = withoutSchemas(policy.description);
+  const description = withoutValueSchemas(policy.description);
   const combined = combinePolicies(description, described);
   if (combined === undefined) return undefined;
   if (canonicalText(combined) === canonicalText(description)) return policy;

@@ -1,4 +1,4 @@
-import { withoutSchemas } from '../crdt/from-description.js';
+import { withoutValueSchemas } from '../crdt/from-description.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json } from '../encoding/json.js';
 import type { EntityTypes } from './entity-type.js';
@@ -193,7 +193,7 @@ function withoutLoneRevisions(
     const before = fieldsBefore.get(name);
     if (own === undefined || !before) return [name, field];
     const isAlike = (policy: Json): boolean => combinePolicies(field.policy, policy) !== undefined;
-    if (isAlike(withoutSchemas(own)) || isAlike(before.policy)) return [name, field];
+    if (isAlike(withoutValueSchemas(own)) || isAlike(before.policy)) return [name, field];
     const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
     const { revision: _revision, ...disputed } = field;
     return [name, declaring.length >= 2 ? field : disputed];
@@ -201,7 +201,7 @@ function withoutLoneRevisions(
   return { ...learned, fields: Object.fromEntries(fields) };
 }
 
-/** Whether a description has something that the one before lacks. */
+/** Whether a description has something that the one before does not have. */
 function isNew(before: TypeDescription | undefined, description: TypeDescription): boolean {
   return !before || canonicalText(combineDescriptions(before, description)) !== canonicalText(before);
 }

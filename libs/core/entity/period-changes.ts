@@ -48,13 +48,13 @@ interface CallerChanges {
  */
 export class PeriodChanges {
   private readonly callers = new Map<string, CallerChanges>();
-  /** The first copy of each retried command, by its canonical dot. */
+  /** The first attempt of each retried command, by its canonical dot. */
   private readonly retried = new Map<string, ChangeStamp>();
 
   /** @param start the events before the period */
   constructor(
     private readonly period: Period,
-    private readonly present: Pick<EntityState, 'seen' | 'copies'>,
+    private readonly present: Pick<EntityState, 'seen' | 'attempts'>,
     private readonly start: VersionVector,
   ) {}
 
@@ -62,10 +62,10 @@ export class PeriodChanges {
   add({ dot, time, context, kind, note, caller, noop }: Event): void {
     if (caller === undefined || noop) return;
     const stamp = { dot, time, context, kind, caller, ...(note !== undefined && { note }) };
-    const copies = this.present.copies.get(dotKey(dot));
-    if (copies === undefined) return this.count(stamp);
-    if (copies.some((copy) => includes(this.start, copy))) return;
-    const key = dotKey(copies[0] ?? dot);
+    const attempts = this.present.attempts.get(dotKey(dot));
+    if (attempts === undefined) return this.count(stamp);
+    if (attempts.some((attempt) => includes(this.start, attempt))) return;
+    const key = dotKey(attempts[0] ?? dot);
     this.retried.set(key, earlierOf(this.retried.get(key), stamp));
   }
 

@@ -18,7 +18,7 @@ function check({ moves = noMoves, ...change }: Partial<ReadinessInput & { moves:
     isEntityQuarantined: false,
     ownActor: 'ap~1',
     nowMillis: 1_000,
-    copies: [],
+    attempts: [],
     missingDependency: undefined,
     shards: 16,
     ...input,
@@ -82,7 +82,7 @@ test('INV-14: quarantines invalid events of a peer', () => {
   expect(check({ event: eventOf('us:2', { ...parts, observed: 'eu:1' }) })).toBe('invalid_change');
 });
 
-test('quarantines an event whose context lacks an earlier event of its actor', () => {
+test('quarantines an event whose context is missing an earlier event of its actor', () => {
   expect(check({ event: eventOf('us:2', { context: 'eu:1' }) })).toBe('invalid_change');
   const late = eventOf('us:3', { context: 'us:1' });
   expect(check({ event: late, seen: vectorOf('us:1'), unapplied: [dotOf('us:2')] })).toBe('invalid_change');
@@ -105,8 +105,8 @@ test('quarantines later events of a quarantined entity, except the region’s ow
 });
 
 test('quarantines an event whose context includes a duplicate of its command', () => {
-  expect(check({ copies: [dotOf('eu:1')] })).toBe('duplicate_in_context');
-  expect(check({ copies: [dotOf('eu:2')] })).toBe('ready');
+  expect(check({ attempts: [dotOf('eu:1')] })).toBe('duplicate_in_context');
+  expect(check({ attempts: [dotOf('eu:2')] })).toBe('ready');
 });
 
 test('an event waits for a move of its type that is not decided here', () => {
@@ -123,12 +123,12 @@ test('an event waits for a move of its type that is not decided here', () => {
   expect(check({ event: { ...later, epoch: '1.1' }, moves })).toBe('invalid_change');
 });
 
-test('a value is not checked again by the schema, which may have changed or may depend on the clock', () => {
-  const refusing: ValueSchema = {
+test('a value is not checked again by the value schema, which may have changed or may depend on the clock', () => {
+  const rejecting: ValueSchema = {
     description: 'a time in the future',
     check: () => ({ kind: 'invalid', path: '', message: 'it is over' }),
   };
-  const appointment = entityTypeOf({ at: lastWriterWins(refusing) });
+  const appointment = entityTypeOf({ at: lastWriterWins(rejecting) });
   const written = eventOf('us:1', { changes: [['at', { value: '2026-01-01' }]] });
   expect(check({ type: appointment, event: written, seen: new Map() })).toBe('ready');
 });

@@ -59,7 +59,7 @@ export interface ReadinessInput {
   readonly ownActor: Actor;
   readonly nowMillis: number;
   /** Dots of the other stored events of the same command. */
-  readonly copies: readonly Dot[];
+  readonly attempts: readonly Dot[];
   /** The event's first dependency that is not covered. */
   readonly missingDependency: Dependency | undefined;
   /** Number of shards. */
@@ -88,29 +88,26 @@ export function checkReadiness(input: ReadinessInput): Readiness {
 }
 
 function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined {
-  const { type, event, copies } = input;
+  const { type, event, attempts } = input;
   if (event.isUnreadable === true) return 'unreadable';
   const isOwn = event.dot.actor === input.ownActor;
   // Only the place of an erased event in the log matters. That is the way out of a quarantine (PROTOCOL §17).
   const hasEffect = !isErased(event, input.erasures);
   if (input.isEntityQuarantined && !isOwn && hasEffect && event.erasure === undefined) return 'quarantined';
   if (type === undefined) return 'unknown_type';
-  assert(
-    type.name === event.entity.type,
-    "readiness is checked with the declaration of the event's own type",
-  );
+  assert(type.name === event.entity.type, "readiness is checked with the schema of the event's own type");
   if (input.hasPolicyMismatch === true) return 'policy_mismatch';
   const isMisplaced =
     omitsOwnEvents(input) || hasImpossibleDependencies(input) || includes(event.context, event.dot);
   if (!hasEffect) return isMisplaced ? 'invalid_change' : undefined;
   if (input.phase === 'invalid') return 'invalid_change';
   if (!isOwn && isBeyondDrift(event.time, input.nowMillis)) return 'beyond_drift';
-  if (copies.some((copy) => includes(event.context, copy))) return 'duplicate_in_context';
+  if (attempts.some((attempt) => includes(event.context, attempt))) return 'duplicate_in_context';
   return isMisplaced ? 'invalid_change' : findInvalidChange(type, event);
 }
 
 /**
- * Whether the context lacks an earlier event of the same actor. Regions could apply such an event in
+ * Whether the context is missing an earlier event of the same actor. Regions could apply such an event in
  * different orders.
  */
 function omitsOwnEvents({ event: { dot, context }, seen, unapplied = [] }: ReadinessInput): boolean {
@@ -128,8 +125,8 @@ function hasImpossibleDependencies({ event, shards }: ReadinessInput): boolean {
 }
 
 /**
- * Checks that an event of another region can be applied (INV-14). Whether the schema of a field accepts its value was decided where
- * it was written, once: a schema may depend on the clock, or may have changed since.
+ * Checks that an event of another region can be applied (INV-14). Whether the value schema of a field accepts its value was decided where
+ * it was written, once: a value schema may depend on the clock, or may have changed since.
  */
 function findInvalidChange(type: EntityType, event: Event): QuarantinedReason | undefined {
   if (event.observed !== undefined && !covers(event.context, event.observed)) return 'invalid_change';

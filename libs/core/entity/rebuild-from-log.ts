@@ -6,14 +6,14 @@ import type { Event } from '../events/event.js';
 import {
   type ExecutedCommand,
   groupIntoCommands,
-  copiesByDot,
-  type CopiesByDot,
+  attemptsByDot,
+  type AttemptsByDot,
   type CommandStamp,
   retriedByDot,
   type RetriedByDot,
   stampOf,
   includesCommand,
-  includesCopyOf,
+  includesAttemptOf,
 } from '../crdt/duplicates.js';
 import { withoutContributions } from './apply-event.js';
 import { emptyEntity, type EntityState } from './entity-state.js';
@@ -26,7 +26,7 @@ import { withoutRemoved } from '../crdt/rebuild.js';
 interface LoggedChange {
   readonly command: ExecutedCommand;
   /** The event that contains the change. Duplicates are present only if the policy applies them. */
-  readonly copy: Event;
+  readonly attempt: Event;
   readonly change: unknown;
   readonly effect: DeleteEffect;
 }
@@ -38,7 +38,7 @@ interface LoggedChange {
  * The effect of deletes is computed first, over the whole log, and that of removals by the policies. So
  * nothing has to be undone.
  *
- * @param events all applied events of the entity that `start` lacks, in any order, possibly repeated
+ * @param events all applied events of the entity that `start` does not have, in any order, possibly with duplicates
  * @param start the state of a checkpoint from which these events can be applied (`checkpoint.ts`)
  * @param through computes the state after these events only. Of the others, only deletes and removals are considered: what
  *   they removed is not in the state.
@@ -65,12 +65,12 @@ function applyCommands(
   through: VersionVector | undefined,
 ): EntityState {
   const all = groupIntoCommands(events);
-  const copies: CopiesByDot = new Map([...copiesByDot(all), ...start.copies]);
+  const attempts: AttemptsByDot = new Map([...attemptsByDot(all), ...start.attempts]);
   const isWithin = (vector: VersionVector, { canonical }: ExecutedCommand): boolean =>
-    includesCopyOf(vector, canonical.dot, copies);
+    includesAttemptOf(vector, canonical.dot, attempts);
   const commands = all.filter((command) => !isWithin(start.seen, command));
-  const stampFor = cacheStamps(copies, retriedByDot(all));
-  const deletes = resolveDeletes(type.onDelete, commands, { start: start.deletes, copies, stampFor });
+  const stampFor = cacheStamps(attempts, retriedByDot(all));
+  const deletes = resolveDeletes(type.onDelete, commands, { start: start.deletes, attempts, stampFor });
   const liveUpdates: Dot[] = [];
   const changes = new Map<string, LoggedChange[]>();
   for (const command of commands) {
@@ -80,10 +80,10 @@ function applyCommands(
     if (effect === 'applied' && !isLater && addsSomething(type, command.latest))
       liveUpdates.push(command.canonical.dot);
     const source = { command, effect, isLater, isReset: !deletes.areAllSeenBy(command) };
-    for (const copy of command.copies) collectChanges(type, { ...source, copy }, changes);
+    for (const attempt of command.attempts) collectChanges(type, { ...source, attempt }, changes);
   }
   const isRemoved = (dot: Dot): boolean =>
-    type.onDelete === 'delete-wins' || includesCopyOf(deletes.removed, dot, copies);
+    type.onDelete === 'delete-wins' || includesAttemptOf(deletes.removed, dot, attempts);
   const isDeleted = commands.some(({ canonical }) => canonical.kind === 'delete');
   const before = isDeleted ? withoutContributions(type, start.fields, isRemoved) : start.fields;
   assert(before !== needsRebuild, 'a delete has seen everything that a checkpoint contains, or nothing');
@@ -92,7 +92,7 @@ function applyCommands(
     fields.set(name, applyField(fieldOf(type, name).policy, { logged, stampFor, start: before.get(name) }));
   }
   const added = all
-    .flatMap((command) => command.copies.map(({ dot }) => dot))
+    .flatMap((command) => command.attempts.map(({ dot }) => dot))
     .filter((dot) => !includes(start.seen, dot) && (!through || includes(through, dot)));
   return {
     seen: union(start.seen, vectorOf(added)),
@@ -103,9 +103,9 @@ function applyCommands(
     ),
     deletes: deletes.latest.toSorted(compareDots),
     fields,
-    copies: through
-      ? new Map([...copies].filter(([, group]) => group.some((dot) => includes(through, dot))))
-      : copies,
+    attempts: through
+      ? new Map([...attempts].filter(([, group]) => group.some((dot) => includes(through, dot))))
+      : attempts,
   };
 }
 
@@ -117,9 +117,9 @@ interface ChangeSource extends Omit<LoggedChange, 'change'> {
 }
 
 function collectChanges(type: EntityType, source: ChangeSource, into: Map<string, LoggedChange[]>): void {
-  const { command, copy, isLater } = source;
+  const { command, attempt, isLater } = source;
   const effect = isLater && source.effect === 'applied' ? 'removed' : source.effect;
-  for (const { field: name, change: json } of source.copy.changes) {
+  for (const { field: name, change: json } of source.attempt.changes) {
     const { policy } = fieldOf(type, name);
     const isIgnored = isDuplicate(policy, source);
     if (isIgnored && !policy.appliesDuplicates) continue;
@@ -127,7 +127,7 @@ function collectChanges(type: EntityType, source: ChangeSource, into: Map<string
     const change: unknown = policy.readChange(json);
     assert(change !== undefined, 'INV-14: changes are validated before they are applied');
     if (isLater && (isIgnored || policy.scopeOf(change).removes === 'nothing')) continue;
-    const logged: LoggedChange = { command, copy, effect, change };
+    const logged: LoggedChange = { command, attempt, effect, change };
     const earlier = into.get(name);
     if (earlier === undefined) into.set(name, [logged]);
     else earlier.push(logged);
@@ -135,14 +135,14 @@ function collectChanges(type: EntityType, source: ChangeSource, into: Map<string
 }
 
 /**
- * Whether the change has no effect: another copy counts, or a delete-wins delete ignores the command. Of a bounded counter
- * the canonical copy counts, because its region knows from the beginning that the units it spent or created are final.
+ * Whether the change has no effect: another attempt counts, or a delete-wins delete ignores the command. Of a bounded counter
+ * the canonical attempt counts, because its region knows from the beginning that the units it spent or created are final.
  */
 function isDuplicate(
   { resetsOnDelete }: AnyPolicy,
-  { command, copy, effect }: Pick<LoggedChange, 'command' | 'copy' | 'effect'>,
+  { command, attempt, effect }: Pick<LoggedChange, 'command' | 'attempt' | 'effect'>,
 ): boolean {
-  return copy !== (resetsOnDelete === true ? command.canonical : command.latest) || effect === 'ignored';
+  return attempt !== (resetsOnDelete === true ? command.canonical : command.latest) || effect === 'ignored';
 }
 
 interface LoggedField {
@@ -153,10 +153,10 @@ interface LoggedField {
 }
 
 function applyField(policy: AnyPolicy, { logged, stampFor, start }: LoggedField): unknown {
-  // Copies may have seen different events. Policies that apply duplicates therefore receive each copy in its own causal
+  // Attempts may have seen different events. Policies that apply duplicates therefore receive each attempt in its own causal
   // position.
   const ordered = policy.appliesDuplicates
-    ? logged.toSorted((a, b) => compareCopies(a.copy, b.copy))
+    ? logged.toSorted((a, b) => compareAttempts(a.attempt, b.attempt))
     : logged;
   return policy.rebuild(
     ordered.map((one): StampedChange<unknown> => {
@@ -164,7 +164,7 @@ function applyField(policy: AnyPolicy, { logged, stampFor, start }: LoggedField)
       return {
         change: one.change,
         ...stampFor(one.command),
-        event: one.copy,
+        event: one.attempt,
         isEffective: role === 'canonical' && one.effect === 'applied',
         role,
       };
@@ -173,19 +173,22 @@ function applyField(policy: AnyPolicy, { logged, stampFor, start }: LoggedField)
   );
 }
 
-function compareCopies(a: Event, b: Event): number {
+function compareAttempts(a: Event, b: Event): number {
   return (
     causalSize(a.context) - causalSize(b.context) || compareTimes(a.time, b.time) || compareDots(a.dot, b.dot)
   );
 }
 
 /** Computes one stamp per command. */
-function cacheStamps(copies: CopiesByDot, retried: RetriedByDot): (command: ExecutedCommand) => CommandStamp {
+function cacheStamps(
+  attempts: AttemptsByDot,
+  retried: RetriedByDot,
+): (command: ExecutedCommand) => CommandStamp {
   const stamps = new Map<ExecutedCommand, CommandStamp>();
   return (command) => {
     let stamp = stamps.get(command);
     if (stamp === undefined) {
-      stamp = stampOf(command, copies, retried);
+      stamp = stampOf(command, attempts, retried);
       stamps.set(command, stamp);
     }
     return stamp;
@@ -216,7 +219,7 @@ interface ResolvedDeletes {
 interface DeletesBefore {
   /** The latest deletes before the commands. */
   readonly start: readonly Dot[];
-  readonly copies: CopiesByDot;
+  readonly attempts: AttemptsByDot;
   readonly stampFor: (command: ExecutedCommand) => CommandStamp;
 }
 
@@ -228,7 +231,7 @@ interface DeletesBefore {
 function resolveDeletes(
   rule: DeleteRule,
   commands: readonly ExecutedCommand[],
-  { start, copies, stampFor }: DeletesBefore,
+  { start, attempts, stampFor }: DeletesBefore,
 ): ResolvedDeletes {
   let latest = start;
   let removed: VersionVector = emptyVector;
@@ -237,11 +240,11 @@ function resolveDeletes(
     if (command.canonical.kind !== 'delete') continue;
     const stamp = stampFor(command);
     stamps.push(stamp);
-    latest = [...latest.filter((earlier) => !stamp.everyCopyCovers(earlier)), stamp.dot];
-    for (const { context } of command.copies) removed = union(removed, context);
+    latest = [...latest.filter((earlier) => !stamp.everyAttemptCovers(earlier)), stamp.dot];
+    for (const { context } of command.attempts) removed = union(removed, context);
   }
   const areAllSeenBy = (command: ExecutedCommand): boolean =>
-    latest.every((dot) => command.copies.some(({ context }) => includesCopyOf(context, dot, copies)));
+    latest.every((dot) => command.attempts.some(({ context }) => includesAttemptOf(context, dot, attempts)));
   // The latest first, because it covers most commands.
   const isRemoved = (command: ExecutedCommand): boolean =>
     includesCommand(removed, command) &&

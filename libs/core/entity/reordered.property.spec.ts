@@ -1,5 +1,5 @@
 /**
- * What users can rely on after regions that were cut off from each other executed commands in different orders (PROTOCOL §5).
+ * What users can rely on after partitioned regions executed commands in different orders (PROTOCOL §5).
  * These properties compare values before and after healing. They do not use the definitions of the rule.
  */
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
-  copiesAmong,
+  attemptsAmong,
   historySteps,
   playHistory,
   type HistoryStep,
@@ -47,19 +47,19 @@ const cases: Readonly<
 };
 
 /**
- * The events that a region can have without a copy of a command that it executed itself later, and with everything that
- * the region and the client of that copy had seen. A real retry repeats `observed`; in a history it can have an older one.
+ * The events that a region can have without an attempt of a command that it executed itself later, and with everything that
+ * the region and the client of that attempt had seen. A real retry has the same `observed`; in a history it can have an older one.
  */
-function withoutEarlierCopy(events: readonly Event[], copy: Event): readonly Event[] | undefined {
-  const known = events.filter((event) => event !== copy && !includes(event.context, copy.dot));
-  const others = copiesAmong(known, copy);
+function withoutEarlierAttempt(events: readonly Event[], attempt: Event): readonly Event[] | undefined {
+  const known = events.filter((event) => event !== attempt && !includes(event.context, attempt.dot));
+  const others = attemptsAmong(known, attempt);
   const later = known.filter(({ dot }) => others.includes(dot));
   const addsNothing = (vectorOf: (event: Event) => VersionVector): boolean =>
     covers(
       later.map(vectorOf).reduce((a, b) => union(a, b), emptyVector),
-      vectorOf(copy),
+      vectorOf(attempt),
     );
-  const isEarlier = later.some(({ time }) => compareTimes(time, copy.time) > 0);
+  const isEarlier = later.some(({ time }) => compareTimes(time, attempt.time) > 0);
   const hasSeenLess =
     addsNothing(({ context }) => context) && addsNothing(({ observed, context }) => observed ?? context);
   return isEarlier && hasSeenLess ? known : undefined;
@@ -82,7 +82,7 @@ const historiesOf = (name: string, operation: fc.Arbitrary<Operation>) =>
 
 describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
   test.each(Object.entries(cases))(
-    '%s: an earlier copy that arrives late changes nothing that clients were shown',
+    '%s: an earlier attempt that arrives late changes nothing that clients were shown',
     (name, { policy, operation }) => {
       const type = typeWith(name, policy, onDelete);
       const histories = historiesOf(name, operation);
@@ -90,12 +90,12 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
       fc.assert(
         fc.property(histories, (steps: readonly HistoryStep[]) => {
           const events = playHistory(type, steps);
-          for (const copy of events) {
-            const known = withoutEarlierCopy(events, copy);
+          for (const attempt of events) {
+            const known = withoutEarlierAttempt(events, attempt);
             if (known === undefined) continue;
             found += 1;
             const before = entityValue(type, rebuildFromLog(type, known));
-            expect(entityValue(type, rebuildFromLog(type, [...known, copy]))).toEqual(before);
+            expect(entityValue(type, rebuildFromLog(type, [...known, attempt]))).toEqual(before);
           }
         }),
         { numRuns: runs },

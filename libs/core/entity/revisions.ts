@@ -8,7 +8,7 @@ import { combinePolicies, type FieldDescription, type TypeDescription } from './
  */
 
 /** What the code of all regions declares of one type. */
-export interface TypeDeclarations {
+export interface TypeSchemas {
   /** Absent: the code of this region does not declare the type. */
   readonly own: TypeDescription | undefined;
   /** For each other region in the settings, without exception: the fields that its code declares, with any policy. */
@@ -16,20 +16,17 @@ export interface TypeDeclarations {
 }
 
 /** The stored description with only those fields that need a new revision; `undefined` if there is none. */
-export function findRevisions(
-  stored: TypeDescription,
-  declarations: TypeDeclarations,
-): TypeDescription | undefined {
-  const ownFields = new Map(Object.entries(declarations.own?.fields ?? {}));
+export function findRevisions(stored: TypeDescription, schemas: TypeSchemas): TypeDescription | undefined {
+  const ownFields = new Map(Object.entries(schemas.own?.fields ?? {}));
   const fields = Object.entries(stored.fields).flatMap(([name, field]): [string, FieldDescription][] => {
     if (field.isFinal === true) return [];
     const own = ownFields.get(name);
     const { policy, fallback, revision = 0 } = field;
     if (own && combinePolicies(own.policy, policy) === undefined)
-      return isAbandoned(name, field, own.policy, declarations)
+      return isAbandoned(name, field, own.policy, schemas)
         ? [[name, { ...own, revision: revision + 1 }]]
         : [];
-    return hasAbandonedChanges(field, declarations)
+    return hasAbandonedChanges(field, schemas)
       ? [[name, { policy, fallback, isLearned: true, revision: 1 }]]
       : [];
   });
@@ -41,7 +38,7 @@ function isAbandoned(
   name: string,
   { isLearned, others = {} }: FieldDescription,
   ownPolicy: Json,
-  { fieldsOfOthers }: TypeDeclarations,
+  { fieldsOfOthers }: TypeSchemas,
 ): boolean {
   const declaring = [...fieldsOfOthers].filter(([, fields]) => fields.has(name));
   const isAlike = (region: string): boolean =>
@@ -57,7 +54,7 @@ function isAbandoned(
  */
 function hasAbandonedChanges(
   { writers = {}, others = {} }: FieldDescription,
-  { fieldsOfOthers }: TypeDeclarations,
+  { fieldsOfOthers }: TypeSchemas,
 ): boolean {
   if (Object.keys(others).some((other) => fieldsOfOthers.has(other))) return false;
   return Object.keys(writers).some((writer) => !fieldsOfOthers.has(writer));

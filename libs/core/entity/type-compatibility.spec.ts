@@ -62,7 +62,7 @@ function cart({ fields = fieldsBefore, ...more }: Options = {}): TypeDescription
 const change = (fields: Readonly<Record<string, AnyPolicy>>, more: Options = {}): TypeDescription =>
   cart({ ...more, fields: { ...fieldsBefore, ...fields } });
 
-describe('a declaration', () => {
+describe('a schema', () => {
   const { gift: _gift, ...withoutGift } = fieldsBefore;
   it.each([
     ['as it was', cart()],
@@ -71,9 +71,9 @@ describe('a declaration', () => {
     ['with a higher schema version', cart({ schemaVersion: 4 })],
     ['with a lower schema version', cart({ schemaVersion: 2 })],
     ['with other acks', cart({ acks: '1' })],
-    ['with another schema', change({ coupon: lastWriterWins(schemaOf({ type: 'number' })) })],
+    ['with another value schema', change({ coupon: lastWriterWins(schemaOf({ type: 'number' })) })],
     [
-      'with another schema within a map',
+      'with another value schema within a map',
       change({ lines: addWinsMap(lastWriterWins(schemaOf({ type: 'number' }))) }),
     ],
     [

@@ -1,6 +1,6 @@
 import { canonicalText } from '../encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
-import { policyFromDescription, statusesOf, withoutSchemas } from '../crdt/from-description.js';
+import { policyFromDescription, statusesOf, withoutValueSchemas } from '../crdt/from-description.js';
 import type { DeleteRule, EntityType } from './entity-type.js';
 
 /**
@@ -19,7 +19,7 @@ export type TypeDescription = {
 };
 
 export type FieldDescription = {
-  /** Name, version and options of the policy, without the schemas of its values. */
+  /** Name, version and options of the policy, without its value schemas. */
   readonly policy: Json;
   readonly fallback: Json;
   /** Whether the region applies the field although its code does not declare it. In the database: never did, with this policy. Default: false. */
@@ -43,7 +43,7 @@ export function describeType(type: EntityType): TypeDescription {
     described.push([
       field,
       {
-        policy: withoutSchemas(policy.description),
+        policy: withoutValueSchemas(policy.description),
         fallback: fallback ?? null,
         ...(declaredIn && { isLearned: true }),
         ...(revision !== undefined && { revision }),
@@ -55,7 +55,7 @@ export function describeType(type: EntityType): TypeDescription {
   return partitionBy ? { ...whole, partitionBy: { idBefore: partitionBy.idBefore } } : whole;
 }
 
-/** A type for clients: without its removed fields, with the schemas of its values, and with the regions that declare a field which this one does not. */
+/** A type for clients: without its removed fields, with its value schemas, and with the regions that declare a field which this one does not. */
 export function describeForClients(type: EntityType) {
   const shown = [...type.fields].filter(([, { isRemoved }]) => !isRemoved);
   const fields = shown.map(([name, { policy, fallback = null, declaredIn }]) => {
@@ -78,7 +78,7 @@ export interface Difference {
 }
 
 /**
- * Finds what a declaration cannot read of the events that were written under an earlier one: what is applied differently now, and
+ * Finds what a schema cannot read of the events that were written under an earlier one: what is applied differently now, and
  * fields with custom policies that are no longer declared. Other missing fields are applied by their stored descriptions.
  *
  * A field that only other regions declare is no obstacle: it is disputed, or its events wait. Neither is a policy that another region
@@ -120,7 +120,7 @@ function isRevisable({ others = {}, isFinal }: FieldDescription, now: FieldDescr
 }
 
 /**
- * Finds what two declarations apply differently. Fields that only one of them has are no difference, and neither are schemas and
+ * Finds what two schemas apply differently. Fields that only one of them has are no difference, and neither are value schemas and
  * defaults: a value is checked where it is written.
  */
 export function findDifferences(before: TypeDescription, now: TypeDescription): readonly Difference[] {
@@ -209,7 +209,7 @@ function differingFrom(policy: Json, byRegion: FieldDescription['others'] = {}):
 const revisionOf = ({ revision = 0 }: FieldDescription): number => revision;
 
 /**
- * What a database describes from now on, after a process with this declaration could start. A policy that another region declares
+ * What a database describes from now on, after a process with this schema could start. A policy that another region declares
  * replaces the one before in all regions; one that only this region declares does so only if there are no events
  * (`findIncompatibilities`).
  */

@@ -1,13 +1,13 @@
 import { isObject, type Json } from '../encoding/json.js';
 
 /**
- * The properties that the schema of a field allows, at any depth. A stored value may have more, from an earlier release. `{}` allows
+ * The properties that the value schema of a field allows, at any depth. A stored value may have more, from an earlier release. `{}` allows
  * everything.
  */
 export interface Shape {
   /** Of an object. Absent: any. */
   readonly keys?: ReadonlyMap<string, Shape>;
-  /** Of each property that `keys` lacks. Absent while there are `keys`: it has no others. */
+  /** Of each property that `keys` does not have. Absent while there are `keys`: it has no others. */
   readonly others?: Shape;
   /** Of each item of an array. */
   readonly items?: Shape;
@@ -17,7 +17,7 @@ export function allowsEverything({ keys, others, items }: Shape): boolean {
   return keys === undefined && others === undefined && items === undefined;
 }
 
-/** The value without the properties that the shape lacks. Returns the argument itself if it has none, which is the usual case. */
+/** The value without the properties that the shape does not have. Returns the argument itself if it has none, which is the usual case. */
 export function inShape(value: Json, { keys, others, items }: Shape): Json {
   if (items && Array.isArray(value)) {
     const shaped = (value as readonly Json[]).map((item) => inShape(item, items));

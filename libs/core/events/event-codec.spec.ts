@@ -79,19 +79,19 @@ function* candidates(): Generator<Event> {
   }
 }
 
-test('a part of an event is refused exactly when no region could decode it', () => {
-  const counts = { refused: 0, accepted: 0 };
+test('a part of an event is rejected exactly when no region could decode it', () => {
+  const counts = { rejected: 0, accepted: 0 };
   for (const one of candidates()) {
     const part = findUnreadablePart(one);
     expect(decodeEvent(encodeEvent(one)) === undefined, `${part} ${encodeEvent(one).slice(0, 200)}`).toBe(
       part !== undefined,
     );
-    counts[part === undefined ? 'accepted' : 'refused'] += 1;
+    counts[part === undefined ? 'accepted' : 'rejected'] += 1;
   }
-  expect(Math.min(counts.refused, counts.accepted)).toBeGreaterThan(50);
+  expect(Math.min(counts.rejected, counts.accepted)).toBeGreaterThan(50);
 });
 
-test('a number that JSON cannot represent is refused', () => {
+test('a number that JSON cannot represent is rejected', () => {
   const changes = [{ field: 'a', policyVersion: 1, change: { by: Infinity } }];
   expect(findUnreadablePart({ ...event, changes })).toBe('change of a');
 });

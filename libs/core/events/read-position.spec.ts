@@ -35,12 +35,12 @@ it('delivers from the first missing record on, and fetches at most four times wh
       fc.nat(300),
       size,
       size,
-      (earliest, had, lacked, overlapRecords, fetchSize) => {
-        const end = earliest + had + lacked;
+      (earliest, had, missed, overlapRecords, fetchSize) => {
+        const end = earliest + had + missed;
         const isMissing = (offset: number): boolean => offset >= earliest + had && offset < end;
         const { delivered, fetched } = read({ earliest, end }, isMissing, { overlapRecords, fetchSize });
         expect(delivered).toEqual(offsets(earliest + had, end + 5));
-        expect(fetched).toBeLessThanOrEqual(4 * (lacked + overlapRecords));
+        expect(fetched).toBeLessThanOrEqual(4 * (missed + overlapRecords));
       },
     ),
   );

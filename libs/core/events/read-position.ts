@@ -5,17 +5,17 @@ export interface Offsets {
 }
 
 export interface StartRule<Item> {
-  /** Whether the reader lacks something of the record. */
+  /** Whether the reader is missing a part of the record. */
   readonly isMissing: (record: Item) => boolean;
   /**
    * Requests can overtake each other, so a missing record can lie before one that the reader has. So many consecutive records that
-   * it has show that it lacks no earlier one. At least 1.
+   * it has show that it has all earlier ones. At least 1.
    */
   readonly overlapRecords: number;
 }
 
 /**
- * Where a partition is read. Reading begins at the first record that the reader lacks, which an exponential search finds from the
+ * Where a partition is read. Reading begins at the first record that the reader is missing, which an exponential search finds from the
  * end (PROTOCOL §13). It fetches at most four times the missing records and the overlap, however long the partition is.
  *
  *     earliest          3rd attempt         2nd       1st       end

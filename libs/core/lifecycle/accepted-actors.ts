@@ -3,12 +3,12 @@ import { actorsOf, type StoredShard } from './shard-actors.js';
 import { reportedEnd, type ShardReport } from './shard-report.js';
 
 /*
- * Whose events a shard takes from Kafka (PROTOCOL §15). A signature is not enough: another system may have the same name and keys.
- * A database creates events only after the regions of its system have accepted it, and no other system has done that.
+ * Whose events a shard takes from Kafka (PROTOCOL §15). A signature is not enough: another deployment may have the same name and keys.
+ * A database creates events only after the regions of its deployment have accepted it, and no other deployment has done that.
  */
 
 /**
- * Whether a region of this system has accepted the actor, or may have done so and has lost its database since.
+ * Whether a region of this deployment has accepted the actor, or may have done so and has lost its database since.
  *
  * @param own the database of the shard
  * @param reports the last response of each other region, if the shard has joined in this process
@@ -19,14 +19,14 @@ export function mayBeAccepted(
   reports: readonly ShardReport[],
   actor: Actor,
 ): boolean {
-  const { isJoined, successions, lastSeqs } = shard.actors;
+  const { isJoined, replacementRecords, lastSeqs } = shard.actors;
   if (lastSeqs.has(actor) || actorsOf(shard, regionOf(actor)).includes(actor)) return true;
   if (reports.some((report) => names(report, actor))) return true;
-  const succession = successions.get(regionOf(own));
-  // A database from before successions has no record of what it accepted.
-  if (isJoined) return succession === undefined;
+  const replacementRecord = replacementRecords.get(regionOf(own));
+  // A database from before replacement records has no record of what it accepted.
+  if (isJoined) return replacementRecord === undefined;
   // If all databases were lost or restored, only Kafka knows the earlier ones. An operator has stated that they are gone.
-  const isReplacing = succession?.actor === own && succession.replaces.length > 0;
+  const isReplacing = replacementRecord?.actor === own && replacementRecord.replaces.length > 0;
   return isReplacing && !reports.some(knowsEarlierDatabases);
 }
 
@@ -35,12 +35,12 @@ function names(report: ShardReport, actor: Actor): boolean {
     report.actor === actor ||
     report.stored.has(actor) ||
     reportedEnd(report, actor) !== undefined ||
-    report.successions.some((one) => one.actor === actor || one.replaces.includes(actor)) ||
+    report.replacementRecords.some((one) => one.actor === actor || one.replaces.includes(actor)) ||
     report.removed.some(([, actors]) => actors.includes(actor))
   );
 }
 
-/** A database stores its own signed succession when it has everything that is left of earlier ones. */
-function knowsEarlierDatabases({ actor, successions }: ShardReport): boolean {
-  return successions.some((one) => one.actor === actor);
+/** A database stores its own signed replacement record when it has everything that is left of earlier ones. */
+function knowsEarlierDatabases({ actor, replacementRecords }: ShardReport): boolean {
+  return replacementRecords.some((one) => one.actor === actor);
 }

@@ -95,11 +95,11 @@ describe('a shard waits for the region that', () => {
   });
 
   it('has not accepted it, also during the requests of the next round', () => {
-    const refused = responded([reportOf('us', { isAccepted: false }), reportOf('ap')]);
-    expect(waitOf(after(refused, { kind: 'round-began' }))).toBe('receiving accept us');
+    const rejected = responded([reportOf('us', { isAccepted: false }), reportOf('ap')]);
+    expect(waitOf(after(rejected, { kind: 'round-began' }))).toBe('receiving accept us');
   });
 
-  it('has events that the shard lacks', () => {
+  it('has events that the shard is missing', () => {
     const reports = [reportOf('us'), reportOf('ap', { stored: new Map([['ap~1', 1]]) })];
     expect(waitOf(after(responded(reports), kafkaRead))).toBe('receiving fetch ap');
   });

@@ -5,7 +5,7 @@ import { assert } from '../encoding/assert.js';
 import { removedByAll } from './removals.js';
 import { storedLostEvents, type ShardActors, type StoredShard, type StreamEnds } from './shard-actors.js';
 import { reportedEnd, type ShardReport, type ShardReports } from './shard-report.js';
-import { earlierActors } from './successions.js';
+import { earlierActors } from './replacement-records.js';
 
 /*
  * How a shard of a new database joins the other regions (PROTOCOL §9). The database may be empty, or older than what its region had
@@ -223,7 +223,7 @@ function afterResponses(before: JoinState, fact: Fact<'responded'>): JoinTransit
   // An earlier database of a region may still run.
   const reports = new Map(
     [...fact.reports].filter(
-      ([region, { actor }]) => shard.actors.successions.get(region)?.replaces.includes(actor) !== true,
+      ([region, { actor }]) => shard.actors.replacementRecords.get(region)?.replaces.includes(actor) !== true,
     ),
   );
   const removed = removedByAll(reports);
@@ -265,9 +265,9 @@ function notAcceptedBy({ reports, excused }: JoinState, others: readonly string[
 }
 
 function notReportedTo(state: JoinState): readonly string[] {
-  const lacksEnd = (report: ShardReport): boolean =>
+  const isEndMissing = (report: ShardReport): boolean =>
     state.ends.some(([actor, last]) => reportedEnd(report, actor) !== last);
-  return regionsWhere(state, lacksEnd);
+  return regionsWhere(state, isEndMissing);
 }
 
 function regionsWhere({ reports }: JoinState, isMet: (report: ShardReport) => boolean): readonly string[] {

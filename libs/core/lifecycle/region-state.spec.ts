@@ -112,6 +112,6 @@ it('names the step of a joining region, and the region that it waits for', () =>
   const progress = { step: 'accept', waitsFor: ['us'], missing: 3, lostEvent: undefined } as const;
   expect(whyNotServing('eu', { name: 'joining' }, progress)).toMatchObject({
     code: 'unavailable',
-    members: { state: 'joining', step: 'accept', waitsFor: ['us'] },
+    properties: { state: 'joining', step: 'accept', waitsFor: ['us'] },
   });
 });

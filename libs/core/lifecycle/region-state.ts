@@ -2,21 +2,21 @@
  * The states of a region, as one of its processes sees them (PROTOCOL §9).
  *
  *                 evidence that the database        all shards have
- *                 lacks no commits                  joined (join-state.ts)
+ *                 has lost no commits               joined (join-state.ts)
  *     start ──► checking ─────────────────► joining ─────────────────────► serving
  *                 │  ▲                        │  │                           │  │
  *                 │  └────────────────────────┴──┼───────────────────────────┘  │
  *                 │   Postgres has started       │                              │
  *                 ▼                              │                              │
  *              stopped ◄─────────────────────────┴──────────────────────────────┘
- *                 │      the database lacks commits, or was replaced or removed
+ *                 │      the database is missing commits, or was replaced or removed
  *                 ▼
  *     `atoll region join` gives the database a new actor, and the process starts again
  *
- * An empty database cannot fetch deleted events. It is `copying` after its first check or after the command (copy-progress.ts), and then
+ * An empty database cannot fetch compacted events. It is `bootstrapping` after its first check or after the command (bootstrap-progress.ts), and then
  * the process starts again. Operators see that as the first step of `joining`.
  *
- * A database that lacks commits would use the numbers of its lost events again, and would forget its votes. An actor is the name
+ * A database that is missing commits would use the numbers of its lost events again, and would forget its votes. An actor is the name
  * under which a database numbers its events, so the region needs a new one. A restored dump or a promoted standby is found by the
  * identity of its server.
  *
@@ -30,11 +30,11 @@
 
 import { regionOf } from '../clocks/dot.js';
 import { OperatingError } from '../errors.js';
-import { describeCopy, type CopyStatus } from './copy-progress.js';
+import { describeBootstrap, type BootstrapStatus } from './bootstrap-progress.js';
 import { joinSteps, type JoinStep } from './join-state.js';
 
 export const regionStates = ['checking', 'stopped', 'joining', 'serving'] as const;
-export const standingSteps = ['copy', ...joinSteps] as const;
+export const standingSteps = ['bootstrap', ...joinSteps] as const;
 
 export type RegionState =
   /** `isRunning`: the components of the process have started. `check` is absent before and after the check. */
@@ -42,7 +42,7 @@ export type RegionState =
   | { readonly name: 'joining' | 'serving'; readonly check?: Check | 'due' }
   /** `loss`: why the database cannot be used, as a clause. */
   | { readonly name: 'stopped'; readonly loss: string; readonly check?: undefined }
-  | { readonly name: 'copying'; readonly copy: CopyStatus; readonly check?: undefined };
+  | { readonly name: 'bootstrapping'; readonly bootstrap: BootstrapStatus; readonly check?: undefined };
 
 /** The check of one start of Postgres, or of a new database. It is `due` until the database is read. */
 export interface Check {
@@ -70,7 +70,7 @@ export interface Findings {
   readonly nowMillis: number;
   /** The other regions, without those that are certainly removed. */
   readonly regions: readonly string[];
-  /** By region that has responded in this round, and has no event that the database lacks: the renewals that it remembers. */
+  /** By region that has responded in this round, and has no event that the database is missing: the renewals that it remembers. */
   readonly responses: ReadonlyMap<string, number>;
   /** The regions that have responded in this round that they have stopped. They may have been restored together with this one. */
   readonly stopped: readonly string[];
@@ -97,7 +97,7 @@ export type RegionFact =
   | { readonly kind: 'components-started' }
   | { readonly kind: 'shards-joined' }
   | { readonly kind: 'loss-found'; readonly loss: string }
-  | { readonly kind: 'copying'; readonly copy: CopyStatus };
+  | { readonly kind: 'bootstrapping'; readonly bootstrap: BootstrapStatus };
 
 export type RegionAction =
   /** Store that this start of the server is checked, and report `confirmed`. */
@@ -117,7 +117,7 @@ export const initialRegionState: RegionState = { name: 'checking', isRunning: fa
 
 /** The loss of a database that has counted fewer renewals than a witness remembers. */
 export const laterStateKnown =
-  'a later state of its database is known, so the database was restored or is a copy';
+  'a later state of its database is known, so the database was restored or is a clone';
 
 /** A region that has evidence still gives silent witnesses this time to contradict it. */
 const restartGraceMillis = 2_000;
@@ -130,8 +130,8 @@ const firstStartGraceMillis = 10_000;
 const renewalsBehindMax = 30;
 
 export function nextRegionState(state: RegionState, fact: RegionFact): RegionTransition {
-  if (fact.kind === 'copying') return { state: { name: 'copying', copy: fact.copy } };
-  if (state.name === 'stopped' || state.name === 'copying') return { state };
+  if (fact.kind === 'bootstrapping') return { state: { name: 'bootstrapping', bootstrap: fact.bootstrap } };
+  if (state.name === 'stopped' || state.name === 'bootstrapping') return { state };
   switch (fact.kind) {
     case 'server-started': {
       const check = state.check ?? 'due';
@@ -153,7 +153,7 @@ export function nextRegionState(state: RegionState, fact: RegionFact): RegionTra
   }
 }
 
-type Unstopped = Exclude<RegionState, { readonly name: 'stopped' | 'copying' }>;
+type Unstopped = Exclude<RegionState, { readonly name: 'stopped' | 'bootstrapping' }>;
 
 function checking(state: Unstopped, check: Check | 'due'): RegionState {
   return { name: 'checking', isRunning: state.name !== 'checking' || state.isRunning, check };
@@ -206,7 +206,7 @@ function withFindings(check: Check, findings: Findings): Check {
 }
 
 /**
- * What shows that the database lacks no commits, if no witness is ahead of it.
+ * What shows that the database has lost no commits, if no witness is ahead of it.
  *
  * Some of the other regions show nothing: they may have been down since before a snapshot. The same holds for a process or a Kafka
  * cluster whose count is old, and for a cluster that has no heartbeat of this database. A witness counts only if it has seen the
@@ -256,7 +256,7 @@ export interface JoinProgress {
   readonly step: JoinStep | undefined;
   /** The regions for which the shards at this step wait, sorted. */
   readonly waitsFor: readonly string[];
-  /** Number of events that the other regions have and this process lacks. */
+  /** Number of events that the other regions have and this process is missing. */
   readonly missing: number;
   /** Other processes own shards too, and `missing` does not count those. */
   readonly isPartial?: boolean;
@@ -273,9 +273,9 @@ export interface RegionStanding {
 }
 
 export function standingOf(state: RegionState, progress: JoinProgress | undefined): RegionStanding {
-  if (state.name === 'copying') {
-    const source = state.copy.progress?.source;
-    return { state: 'joining', step: 'copy', waitsFor: source === undefined ? [] : [regionOf(source)] };
+  if (state.name === 'bootstrapping') {
+    const source = state.bootstrap.progress?.source;
+    return { state: 'joining', step: 'bootstrap', waitsFor: source === undefined ? [] : [regionOf(source)] };
   }
   if (state.name === 'joining')
     return { state: state.name, step: progress?.step ?? null, waitsFor: progress?.waitsFor ?? [] };
@@ -283,26 +283,26 @@ export function standingOf(state: RegionState, progress: JoinProgress | undefine
   return { state: state.name, step: null, waitsFor };
 }
 
-/** Why the region does not serve, and what an operator can do; `undefined` if it serves. The error has the members of `standingOf`. */
+/** Why the region does not serve, and what an operator can do; `undefined` if it serves. The error has the properties of `standingOf`. */
 export function whyNotServing(
   region: string,
   state: RegionState,
   progress: JoinProgress | undefined,
 ): OperatingError | undefined {
   if (state.name === 'serving') return undefined;
-  const members = { ...standingOf(state, progress) };
+  const properties = { ...standingOf(state, progress) };
   if (state.name === 'stopped') {
-    const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If this is a further system, such as staging or the test of a backup, start it anew with its own ATOLL_SYSTEM. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
-    return new OperatingError('database_replaced', detail, { members });
+    const detail = `Region '${region}' has stopped: ${state.loss}. Check ATOLL_POSTGRES_URL and the volume of Postgres. If this is a further deployment, such as staging or the test of a backup, start it anew with its own ATOLL_DEPLOYMENT. If the earlier database is lost, switch its server off, and run: atoll region join ${region}`;
+    return new OperatingError('database_replaced', detail, { properties });
   }
-  if (state.name === 'copying')
-    return new OperatingError('unavailable', describeCopy(state.copy), { members });
+  if (state.name === 'bootstrapping')
+    return new OperatingError('unavailable', describeBootstrap(state.bootstrap), { properties });
   const detail = state.name === 'checking' ? describeCheck(region, state) : describeJoin(progress);
-  return new OperatingError('unavailable', detail, { members });
+  return new OperatingError('unavailable', detail, { properties });
 }
 
 function describeCheck(region: string, state: RegionState): string {
-  const checks = `Region '${region}' is checking that its database lacks nothing.`;
+  const checks = `Region '${region}' is checking that its database is complete.`;
   const check = overdueCheck(state);
   if (!check) return `${checks} It asks the other regions and its Kafka cluster.`;
   if (check.isFirst && !check.isTopicRead)
@@ -335,8 +335,8 @@ function describeJoin(progress: JoinProgress | undefined): string {
   const { step, waitsFor = [], missing = 0, isPartial, lostEvent } = progress ?? {};
   if (lostEvent !== undefined)
     return `This region cannot join: its database has ${lostEvent}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
-  const lacks = `: it lacks ${missing} events${isPartial ? ' in the shards of this process' : ''}`;
-  const joins = `This region joins the others with a new database${missing > 0 ? lacks : ''}.`;
+  const backlog = `: it is missing ${missing} events${isPartial ? ' in the shards of this process' : ''}`;
+  const joins = `This region joins the others with a new database${missing > 0 ? backlog : ''}.`;
   if (!step) return joins;
   const regions = waitsFor.length > 0 ? `: ${waitsFor.join()}` : '';
   return `${joins} At the step '${step}', it waits until ${waitsUntil[step]}${regions}.`;

@@ -2,11 +2,11 @@ import { regionOf, type Actor, type Dot } from '../clocks/dot.js';
 
 /*
  * Which databases take part in a shard, and where the streams of the others end (PROTOCOL §9). A database stops taking part by
- * a succession (`successions.ts`) or by a removal (`removals.ts`).
+ * a replacement record (`replacement-records.ts`) or by a removal (`removals.ts`).
  */
 
 /** A database that its region uses in place of earlier ones. */
-export interface Succession {
+export interface ReplacementRecord {
   readonly actor: Actor;
   /** The earlier actors of the region. */
   readonly replaces: readonly Actor[];
@@ -24,10 +24,10 @@ export interface Removal {
 
 /** Which databases take part in a shard. It is stored with the shard. */
 export interface ShardActors {
-  /** False while this region's database may lack something that it had stored before, or that every other region has. */
+  /** False while this region's database may be missing something that it had stored before, or that every other region has. */
   readonly isJoined: boolean;
   /** By region: the databases that this region has accepted in place of earlier ones, and its own. */
-  readonly successions: ReadonlyMap<string, Succession>;
+  readonly replacementRecords: ReadonlyMap<string, ReplacementRecord>;
   /** By region. */
   readonly removed: ReadonlyMap<string, Removal>;
   /**
@@ -50,7 +50,7 @@ export type StreamEnds = readonly (readonly [Actor, number])[];
 /** A shard in which no region has ever replaced its database. */
 export const firstActors: ShardActors = {
   isJoined: true,
-  successions: new Map(),
+  replacementRecords: new Map(),
   removed: new Map(),
   lastSeqs: new Map(),
 };
@@ -61,11 +61,11 @@ export function isLost(lastSeqs: ShardActors['lastSeqs'], { actor, seq }: Dot): 
 }
 
 /** Whether a database does not count any more. Its events are taken only from what other regions store. */
-export function isReplaced({ successions, removed }: ShardActors, actor: Actor | undefined): boolean {
+export function isReplaced({ replacementRecords, removed }: ShardActors, actor: Actor | undefined): boolean {
   if (actor === undefined) return false;
   const region = regionOf(actor);
   return (
-    successions.get(region)?.replaces.includes(actor) === true ||
+    replacementRecords.get(region)?.replaces.includes(actor) === true ||
     removed.get(region)?.actors.includes(actor) === true
   );
 }
@@ -82,8 +82,8 @@ export function takesFromKafka(actors: ShardActors, ownRegion: string, dot: Dot)
 /** The databases of a region of which the shard has events, or which it had accepted or removed. */
 export function actorsOf({ actors, cursors }: StoredShard, region: string): readonly Actor[] {
   const withEvents = [...cursors.keys()].filter((actor) => regionOf(actor) === region);
-  const succession = actors.successions.get(region);
-  const accepted = succession ? [succession.actor, ...succession.replaces] : [];
+  const replacementRecord = actors.replacementRecords.get(region);
+  const accepted = replacementRecord ? [replacementRecord.actor, ...replacementRecord.replaces] : [];
   const removed = actors.removed.get(region)?.actors ?? [];
   return [...new Set([...withEvents, ...accepted, ...removed])];
 }

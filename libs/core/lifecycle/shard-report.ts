@@ -1,34 +1,34 @@
 import type { Actor } from '../clocks/dot.js';
 import type { VersionVector } from '../clocks/version-vector.js';
 import type { Epoch } from '../consensus/epoch.js';
-import type { ShardActors, StreamEnds, Succession } from './shard-actors.js';
+import type { ShardActors, StreamEnds, ReplacementRecord } from './shard-actors.js';
 
-/** What a database knows of a shard. It is the response to each request about a succession or a removal (PROTOCOL §9). */
+/** What a database knows of a shard. It is the response to each request about a replacement or a removal (PROTOCOL §9). */
 export interface ShardReport {
   /** The database that responds. */
   readonly actor: Actor;
-  /** Whether it has accepted the succession, or has removed the region. */
+  /** Whether it has accepted the replacement record, or has removed the region. */
   readonly isAccepted: boolean;
   readonly promised: Epoch;
   readonly stored: VersionVector;
   readonly lastSeqs: StreamEnds;
   /** The removed regions, each with its databases. */
   readonly removed: readonly (readonly [string, readonly Actor[]])[];
-  readonly successions: readonly Succession[];
+  readonly replacementRecords: readonly ReplacementRecord[];
 }
 
 /** By region: its response to one round of requests. */
 export type ShardReports = ReadonlyMap<string, ShardReport>;
 
 export function reportShard(
-  { lastSeqs, removed, successions }: ShardActors,
+  { lastSeqs, removed, replacementRecords }: ShardActors,
   database: Pick<ShardReport, 'actor' | 'isAccepted' | 'promised' | 'stored'>,
 ): ShardReport {
   return {
     ...database,
     lastSeqs: [...lastSeqs],
     removed: [...removed].map(([region, { actors }]) => [region, actors]),
-    successions: [...successions.values()],
+    replacementRecords: [...replacementRecords.values()],
   };
 }
 

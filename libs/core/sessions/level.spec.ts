@@ -11,7 +11,7 @@ describe('a consistency level', () => {
       maxMillis: 2000,
       otherwise: 'fetch',
     });
-    for (const otherwise of ['fetch', 'redirect', 'refuse'])
+    for (const otherwise of ['fetch', 'redirect', 'reject'])
       expect(parseLevel(`bounded;max=0ms;else=${otherwise}`)).toEqual({
         kind: 'bounded',
         maxMillis: 0,

@@ -1,4 +1,4 @@
-/** Consistency level of a read. A level that cannot be met is refused, never lowered (INV-10). */
+/** Consistency level of a read. A level that cannot be met is rejected, never lowered (INV-10). */
 export type Level =
   | { readonly kind: 'eventual' }
   | { readonly kind: 'session' }
@@ -8,8 +8,8 @@ export type Level =
       readonly kind: 'bounded';
       /** Maximum staleness when the response is sent. */
       readonly maxMillis: number;
-      /** What to do if the region is staler: fetch the missing events, redirect the client, or refuse. */
-      readonly otherwise: 'fetch' | 'redirect' | 'refuse';
+      /** What to do if the region is staler: fetch the missing events, redirect the client, or reject the read. */
+      readonly otherwise: 'fetch' | 'redirect' | 'reject';
     }
   | { readonly kind: 'quorum' }
   /** Linearizable. Only for types that are declared strong. */
@@ -18,7 +18,7 @@ export type Level =
 export const eventual: Level = { kind: 'eventual' };
 export const session: Level = { kind: 'session' };
 
-const bounded = /^bounded;max=(\d{1,7})ms(?:;else=(fetch|redirect|refuse))?$/;
+const bounded = /^bounded;max=(\d{1,7})ms(?:;else=(fetch|redirect|reject))?$/;
 
 /** Parses a level; `undefined` if the text is invalid. */
 export function parseLevel(text: string): Level | undefined {
@@ -29,5 +29,5 @@ export function parseLevel(text: string): Level | undefined {
   if (text === 'strong') return { kind: 'strong' };
   const [, max, otherwise = 'fetch'] = bounded.exec(text) ?? [];
   if (max === undefined) return undefined;
-  return { kind: 'bounded', maxMillis: Number(max), otherwise: otherwise as 'fetch' | 'redirect' | 'refuse' };
+  return { kind: 'bounded', maxMillis: Number(max), otherwise: otherwise as 'fetch' | 'redirect' | 'reject' };
 }

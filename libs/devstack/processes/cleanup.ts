@@ -59,7 +59,7 @@ function removeSharedMemory(dataDirectory: string): void {
 /**
  * Ends all processes of the stack whose record is in `runDirectory`, and removes its files and locks.
  *
- * The record is removed last, so that an interrupted clean-up can be repeated. Without a record, nothing happens.
+ * The record is removed last, so that an interrupted clean-up can be retried. Without a record, nothing happens.
  */
 export async function cleanUpStack(runDirectory: string): Promise<void> {
   const record = readRecord(runDirectory);

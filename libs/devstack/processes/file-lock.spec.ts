@@ -28,7 +28,7 @@ function me(): ProcessIdentity {
 const ownedBy = (...holders: ProcessIdentity[]) => ({ holders, runDirectory: '/somewhere' });
 
 describe('a lock file', () => {
-  it('is refused while a holder runs', () => {
+  it('is rejected while a holder runs', () => {
     const first = tryLock(path, ownedBy(me()));
     expect(first.kind).toBe('acquired');
     expect(tryLock(path, ownedBy(me()))).toEqual({ kind: 'held', by: readLock(path) });

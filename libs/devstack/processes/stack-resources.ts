@@ -28,7 +28,7 @@ export class StackResources {
     this.#holders = holders;
   }
 
-  /** Refuses new resources from now on: the clean-up has started and would miss them. */
+  /** Rejects new resources from now on: the clean-up has started and would miss them. */
   close(): void {
     this.#closed = true;
   }
@@ -42,7 +42,7 @@ export class StackResources {
     const identity = pid === undefined ? undefined : identify(pid);
     if (identity === undefined) return undefined;
     if (this.#closed) signal(identity, 'SIGKILL');
-    this.#refuseWhenClosed();
+    this.#rejectWhenClosed();
     const recorded = { ...identity, kind };
     this.#record.processes = [...this.#record.processes.filter(isAlive), recorded];
     this.#write();
@@ -51,7 +51,7 @@ export class StackResources {
 
   /** Must be called before the directory is created, so that a crash in between leaves nothing behind. */
   addTemporaryDirectory(directory: string): void {
-    this.#refuseWhenClosed();
+    this.#rejectWhenClosed();
     this.#record.temporaryDirectories.push(directory);
     this.#write();
   }
@@ -63,7 +63,7 @@ export class StackResources {
   }
 
   addPostgresDirectory(directory: string): void {
-    this.#refuseWhenClosed();
+    this.#rejectWhenClosed();
     this.#record.postgresDirectories.push(directory);
     this.#write();
   }
@@ -74,7 +74,7 @@ export class StackResources {
    * If the holder has crashed, everything that its stack left behind is removed first.
    */
   async lock(path: string): Promise<boolean> {
-    this.#refuseWhenClosed();
+    this.#rejectWhenClosed();
     const attempt = tryLock(path, { holders: this.#holders, runDirectory: this.runDirectory });
     if (attempt.kind === 'held') return false;
     this.#record.locks.push({ path: attempt.path, nonce: attempt.nonce });
@@ -89,7 +89,7 @@ export class StackResources {
     this.#write();
   }
 
-  #refuseWhenClosed(): void {
+  #rejectWhenClosed(): void {
     if (this.#closed)
       throw new DevStackError('start_failed', 'the development stack was stopped while it was starting');
   }

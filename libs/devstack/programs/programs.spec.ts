@@ -55,7 +55,7 @@ describe('a program', () => {
   });
 });
 
-it('names all missing programs, with one command for each system', async () => {
+it('names all missing programs, with one command for each operating system', async () => {
   for (const name of ['JAVA', 'MAVEN', 'POSTGRES']) vi.stubEnv(`ATOLL_${name}`, '/nowhere');
   vi.stubEnv('PATH', '/nowhere');
   vi.stubEnv('HOME', root);

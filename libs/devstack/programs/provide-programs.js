@@ -6,7 +6,7 @@ import { programs } from './programs.js';
 /** @import { FoundProgram, MissingProgram } from './find-programs.js' */
 /** @import { ProgramName } from './programs.js' */
 
-/** The message names all missing programs, and one command for each system that installs them. */
+/** The message names all missing programs, and one command for each operating system that installs them. */
 export class ProgramsMissing extends Error {
   /** @override */
   name = 'ProgramsMissing';
@@ -58,7 +58,7 @@ export function sayOnStandardError(text) {
 /** Of the first column. */
 const columnWidth = 26;
 
-/** One line for each program, then one command for each system. @param {readonly MissingProgram[]} missing */
+/** One line for each program, then one command for each operating system. @param {readonly MissingProgram[]} missing */
 export function describeMissing(missing) {
   const rows = missing.map(({ name, reason }) => {
     const { title, oldest, usedFor } = programs[name];

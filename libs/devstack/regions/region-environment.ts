@@ -27,29 +27,29 @@ export interface RegionProcessSettings {
   readonly ports: ProcessPorts;
   readonly keys: RegionKeys;
   /** Absolute path of the module whose default export is `defineAtoll(...)`, JavaScript or TypeScript. */
-  readonly declaration: string;
+  readonly schema: string;
   readonly shards?: number;
   /** The regions that replicate with each other. Default: all regions of the stack. */
-  readonly members?: readonly string[];
+  readonly configured?: readonly string[];
   /** Further environment variables; they override those made here. */
   readonly environment?: Readonly<Record<string, string>>;
 }
 
 /** The environment variables of one region process. Its addresses of other regions lead through the links of the stack. */
 export function regionEnvironment(settings: RegionProcessSettings): Readonly<Record<string, string>> {
-  const { stack, region, ports, keys, declaration } = settings;
-  const members = stack.regions.filter(({ region: name }) => settings.members?.includes(name) ?? true);
-  const others = members.filter((other) => other.region !== region);
+  const { stack, region, ports, keys, schema } = settings;
+  const configured = stack.regions.filter(({ region: name }) => settings.configured?.includes(name) ?? true);
+  const others = configured.filter((other) => other.region !== region);
   const join = (pairs: readonly (readonly [string, string])[]): string =>
     pairs.map(([name, value]) => `${name}=${value}`).join(';');
   return {
     ATOLL_REGION: region,
     ATOLL_POSTGRES_URL: stack.region(region).postgresUrl,
-    ATOLL_KAFKA: join(members.map((other) => [other.region, other.kafkaBrokersFrom(region).join(',')])),
+    ATOLL_KAFKA: join(configured.map((other) => [other.region, other.kafkaBrokersFrom(region).join(',')])),
     ATOLL_PEERS: join(others.map((other) => [other.region, other.grpcFrom(region)])),
     ATOLL_HTTP: `127.0.0.1:${ports.http}`,
     ATOLL_GRPC: `127.0.0.1:${ports.grpc}`,
-    ATOLL_CONFIG: declaration,
+    ATOLL_CONFIG: schema,
     ATOLL_STOP_DELAY_SECONDS: '0',
     ...keyEnvironment(region, keys),
     ...(settings.shards === undefined ? {} : { ATOLL_SHARDS: String(settings.shards) }),

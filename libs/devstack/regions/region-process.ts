@@ -41,7 +41,7 @@ export function regionAddress(region: string, name: string, ports: ProcessPorts)
 
 export interface RegionProcessOptions extends RegionProcessSettings {
   readonly name: string;
-  /** Path of the compiled program of a region process. */
+  /** Path of the compiled region service. */
   readonly program: string;
   readonly logFile: string;
   /** `undefined`: no limit. */

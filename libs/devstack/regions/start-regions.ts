@@ -6,7 +6,7 @@ import { inspectorPort, isFree } from '../ports.js';
 import { restartable, type Restartable } from '../processes/restartable.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
-import { startBalancer, type Balancer } from './balancer.js';
+import { startLoadBalancer, type LoadBalancer } from './load-balancer.js';
 import { serveRegionControls, type RegionControls } from './region-controls.js';
 import { processPorts, type ProcessPorts } from './region-environment.js';
 import { regionKeysFor } from './region-keys.js';
@@ -26,12 +26,12 @@ export interface RegionsOptions {
   /** Gives each Postgres a standby. */
   readonly standbys?: Standbys;
   readonly processesPerRegion: number;
-  /** Puts a balancer before the processes of each region. Operators and other regions then reach them only through it. */
-  readonly hasBalancers?: boolean;
-  /** Path of the compiled program of a region process. */
+  /** Puts a load balancer before the processes of each region. Operators and other regions then reach them only through it. */
+  readonly hasLoadBalancers?: boolean;
+  /** Path of the compiled region service. */
   readonly program: string;
   /** The text of the JavaScript module that declares the entity types. */
-  readonly declaration: string;
+  readonly schema: string;
   /** The region whose processes listen for a debugger, on the loopback address. */
   readonly inspect?: string | undefined;
   /** Further environment variables of the region processes. */
@@ -48,12 +48,12 @@ export interface RunningRegions {
   /** Aborted when a signal or `stop` begins to stop the regions. */
   readonly stopping: AbortSignal;
   /**
-   * Stops the region processes, and starts them with this declaration. Servers, data and links stay as they are. A killed region
-   * gets the declaration when it is started.
+   * Stops the region processes, and starts them with this schema. Servers, data and links stay as they are. A killed region
+   * gets the schema when it is started.
    *
    * @throws DevStackError `start_failed`, after all processes have started or failed
    */
-  restartWith(declaration: string): Promise<void>;
+  restartWith(schema: string): Promise<void>;
   /** Stops all processes and removes their temporary data. May be called more than once. */
   stop(): Promise<void>;
 }
@@ -104,8 +104,8 @@ export async function startRegions(options: RegionsOptions): Promise<RunningRegi
 
 async function startServices(stack: OwnedDevStack, options: RegionsOptions): Promise<RunningRegions> {
   const stopping = new AbortController();
-  const balancers = new Map<string, Balancer>();
-  const services = planServices(stack, options, { stopping: stopping.signal, balancers });
+  const loadBalancers = new Map<string, LoadBalancer>();
+  const services = planServices(stack, options, { stopping: stopping.signal, loadBalancers });
   const processes = services.map(({ process }) => process);
   for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.once(name, () => {
@@ -117,22 +117,22 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
   const stopServices = async (): Promise<void> => {
     stopping.abort();
     await Promise.allSettled(services.map((one) => one.stop()));
-    await Promise.all([...balancers.values()].map((balancer) => balancer.close()));
+    await Promise.all([...loadBalancers.values()].map((loadBalancer) => loadBalancer.close()));
   };
   const killedRegions = new Set<string>();
-  const restartWith = async (declaration: string): Promise<void> => {
-    writeDeclaration(stack, declaration);
+  const restartWith = async (schema: string): Promise<void> => {
+    writeSchema(stack, schema);
     await Promise.allSettled(services.map((one) => one.stop()));
-    // A process that was starting may have read the earlier declaration.
+    // A process that was starting may have read the earlier schema.
     await Promise.allSettled(processes.map((one) => one.kill()));
     stopping.signal.throwIfAborted();
     await startAll(services.filter(({ region }) => !killedRegions.has(region)));
   };
   try {
     await requireInspectorPorts(services);
-    if (options.hasBalancers === true)
-      for (const region of options.regions) balancers.set(region, await balance(stack, region, services));
-    writeDeclaration(stack, options.declaration);
+    if (options.hasLoadBalancers === true)
+      for (const region of options.regions) loadBalancers.set(region, await balance(stack, region, services));
+    writeSchema(stack, options.schema);
     await startAll(services);
     const closeControls = await serveRegionControls(stack, controlsOf(services, killedRegions));
     let stopped: Promise<void> | undefined;
@@ -153,10 +153,10 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
   }
 }
 
-function balance(stack: OwnedDevStack, region: string, services: readonly Service[]): Promise<Balancer> {
+function balance(stack: OwnedDevStack, region: string, services: readonly Service[]): Promise<LoadBalancer> {
   const { http, grpc, readyHttp, readyGrpc } = stack.region(region).ports;
   stack.clientTarget(region, readyHttp);
-  return startBalancer({
+  return startLoadBalancer({
     processes: services.filter((one) => one.region === region).map(({ ports }) => ports),
     client: { http: readyHttp, grpc: readyGrpc },
     admin: { http, grpc },
@@ -180,13 +180,13 @@ async function requireInspectorPorts(services: readonly Service[]): Promise<void
   }
 }
 
-function declarationPath({ descriptor }: OwnedDevStack): string {
+function schemaPath({ descriptor }: OwnedDevStack): string {
   return join(dirname(descriptor.logDirectory), 'atoll.config.mjs');
 }
 
 /** By a rename, because a process may read the file at this moment. */
-function writeDeclaration(stack: OwnedDevStack, text: string): void {
-  const path = declarationPath(stack);
+function writeSchema(stack: OwnedDevStack, text: string): void {
+  const path = schemaPath(stack);
   writeFileSync(`${path}.new`, text);
   renameSync(`${path}.new`, path);
 }
@@ -197,19 +197,27 @@ function planServices(
   options: RegionsOptions,
   {
     stopping,
-    balancers,
-  }: { readonly stopping: AbortSignal; readonly balancers: ReadonlyMap<string, Balancer> },
+    loadBalancers,
+  }: { readonly stopping: AbortSignal; readonly loadBalancers: ReadonlyMap<string, LoadBalancer> },
 ): readonly Service[] {
-  const { regions, persist, processesPerRegion, hasBalancers = false, program, inspect, onStep } = options;
+  const {
+    regions,
+    persist,
+    processesPerRegion,
+    hasLoadBalancers = false,
+    program,
+    inspect,
+    onStep,
+  } = options;
   const environment = {
     ...(options.standbys === 'synchronous' && { ATOLL_STANDBY: 'synchronous' }),
     ...options.environment,
   };
   const keys = regionKeysFor(regions, persist);
   const plan = (region: string, index: number): Service => {
-    // The admin address of a balancer has the ports of the first process.
-    const ports = processPorts(stack, region, hasBalancers ? index + 1 : index);
-    const isTargetOfClients = index === 0 && !hasBalancers;
+    // The admin address of a load balancer has the ports of the first process.
+    const ports = processPorts(stack, region, hasLoadBalancers ? index + 1 : index);
+    const isTargetOfClients = index === 0 && !hasLoadBalancers;
     if (ports === undefined) {
       throw new DevStackError(
         'bad_option',
@@ -223,7 +231,7 @@ function planServices(
     let stopped: RegionProcess | undefined;
     let clientAddress: string | undefined;
     const launch = async (): Promise<RegionProcess> => {
-      // A cut of the clients must also cut those that call this process directly.
+      // `cutClients` must also disconnect the clients that call this process directly.
       clientAddress ??= processesPerRegion > 1 ? await stack.addClientAddress(region, ports.http) : 'none';
       const startedAt = performance.now();
       const started = await startRegionProcess({
@@ -231,7 +239,7 @@ function planServices(
         region,
         ports,
         keys,
-        declaration: declarationPath(stack),
+        schema: schemaPath(stack),
         name,
         program,
         // A breakpoint can pause the start.
@@ -242,7 +250,7 @@ function planServices(
       });
       onStep(`start region ${name}`, Math.round(performance.now() - startedAt));
       if (isTargetOfClients) await stack.serviceRuns(region, true);
-      await balancers.get(region)?.probe();
+      await loadBalancers.get(region)?.probe();
       void started.ended.then(() => {
         if (isTargetOfClients) void stack.serviceRuns(region, false);
         if (stopping.aborted || started === stopped) return;

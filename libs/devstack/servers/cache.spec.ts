@@ -86,7 +86,7 @@ describe('the cache', () => {
 });
 
 describe('closed resources', () => {
-  it('refuse new entries, which the clean-up would miss', async () => {
+  it('reject new entries, which the clean-up would miss', async () => {
     resources.close();
     await expect(buildEntry(async () => undefined)).rejects.toMatchObject({ code: 'start_failed' });
     expect(readdirSync(join(root, 'cache'))).toEqual([]);

@@ -21,7 +21,7 @@ export function newPassword(): string {
   return randomBytes(12).toString('base64url');
 }
 
-/** The user who runs Postgres if root starts the stack. Postgres refuses to run as root. */
+/** The user who runs Postgres if root starts the stack. Postgres does not run as root. */
 export interface ServerUser {
   readonly uid: number;
   readonly gid: number;

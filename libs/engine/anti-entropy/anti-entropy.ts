@@ -11,11 +11,11 @@ import type { LinkStatus } from '../ports/service.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { MissingRange, MissingRanges } from '../replication/missing-ranges.js';
-import type { PolicyAgreement } from '../declarations/policy-agreement.js';
+import type { PolicyAgreement } from '../schemas/policy-agreement.js';
 import type { HeartbeatSender } from './heartbeat-sender.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { ComparisonResults } from '../declarations/comparison-results.js';
-import type { ProtocolVersions } from '../declarations/protocol-versions.js';
+import type { ComparisonResults } from '../schemas/comparison-results.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 /** The part of `LostCommits` that compares the events of this region with what other regions store. */
 export interface OwnStreamCheck {
@@ -166,7 +166,7 @@ export class AntiEntropy {
       localProcesses.relayHeartbeat(owner.address, { ...heartbeat, shards: [report] });
   }
 
-  /** Fetches everything of a shard that `region` stores and this region lacks. */
+  /** Fetches everything of a shard that `region` stores and this region is missing. */
   fetchUpTo(region: string, shard: number, stored: VersionVector): void {
     for (const [actor, upTo] of stored) this.noteStored(region, shard, actor, upTo);
     this.parts.missing.request(shard);
@@ -210,12 +210,12 @@ export class AntiEntropy {
       return;
     if (this.isFromEarlierDatabase(heartbeat)) return;
     if (!this.isPlausible(heartbeat.shards)) {
-      this.context.telemetry.count('heartbeats_refused_total', { from: heartbeat.region });
+      this.context.telemetry.count('heartbeats_rejected_total', { from: heartbeat.region });
       return;
     }
     this.accept(heartbeat);
-    // A balancer brings it to one process. Each needs all of it: for staleness, for its echo, and to know that the region runs.
-    for (const address of this.parts.owners.siblings)
+    // A load balancer brings it to one process. Each needs all of it: for staleness, for its echo, and to know that the region runs.
+    for (const address of this.parts.owners.peerProcesses)
       this.context.localProcesses.relayHeartbeat(address, heartbeat);
   }
 
@@ -223,7 +223,8 @@ export class AntiEntropy {
   private accept(heartbeat: Heartbeat): void {
     const { peerTracker, agreement, protocolVersions } = this.parts;
     protocolVersions.heartbeatReceived(heartbeat);
-    if (protocolVersions.refusalOf(heartbeat.region) !== undefined) return agreement.forget(heartbeat.region);
+    if (protocolVersions.rejectionOf(heartbeat.region) !== undefined)
+      return agreement.forget(heartbeat.region);
     peerTracker.received(heartbeat);
     agreement.heartbeatReceived(heartbeat);
     this.process(heartbeat);

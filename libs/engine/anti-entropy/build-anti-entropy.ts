@@ -1,4 +1,4 @@
-import type { Declarations } from '../declarations/build-declarations.js';
+import type { Schemas } from '../schemas/build-schemas.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
@@ -15,19 +15,19 @@ import { Staleness } from './staleness.js';
 
 export type AntiEntropyComponents = ReturnType<typeof buildAntiEntropy>;
 
-/** Compares this region with the others by heartbeats, and fetches what it lacks. */
+/** Compares this region with the others by heartbeats, and fetches what it is missing. */
 export function buildAntiEntropy(
   context: RegionContext,
   {
     owned: { workQueue, owners, clockGuard },
     replication: { missing, peerTracker, proofs, receiver },
-    declarations: { agreement, comparisonResults, knownTypes, protocolVersions },
+    schemas: { agreement, comparisonResults, knownTypes, protocolVersions },
     lostCommits,
     links,
   }: {
     readonly owned: OwnedShards;
     readonly replication: Replication;
-    readonly declarations: Declarations;
+    readonly schemas: Schemas;
     readonly lostCommits: OwnStreamCheck;
     readonly links: LinkDelays;
   },

@@ -90,7 +90,7 @@ describe('a false claim to store events of another region', () => {
     await world.clock.advance(1_000);
     const actors = Array.from({ length: 2_000 }, (_, number) => `us~x${number}`);
     await claim(world, { actors, upTo: 1, millis: 1_000 });
-    expect(world.count('heartbeats_refused_total')).toBe(4);
+    expect(world.count('heartbeats_rejected_total')).toBe(4);
   });
 });
 

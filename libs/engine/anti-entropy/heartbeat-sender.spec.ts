@@ -12,7 +12,7 @@ import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { regionContext } from '@atoll/simulation/region-context.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { HeartbeatSender, readHeartbeatRecord } from './heartbeat-sender.js';
-import { ownProtocol } from '../declarations/protocol-versions.js';
+import { ownProtocol } from '../schemas/protocol-versions.js';
 
 function heartbeatOf(number: number): Heartbeat {
   return {

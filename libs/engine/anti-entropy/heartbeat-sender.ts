@@ -11,12 +11,12 @@ import type { Echo, Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/p
 import { TransportUnavailable, type IncomingRecord } from '../ports/transport.js';
 import { vectorOf, type RegionCursors } from './region-cursors.js';
 import type { Staleness } from './staleness.js';
-import type { PolicyAgreement } from '../declarations/policy-agreement.js';
-import { signRenewals } from '../protocol/succession.js';
+import type { PolicyAgreement } from '../schemas/policy-agreement.js';
+import { signRenewals } from '../protocol/replacement-record.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { KnownTypes } from '../declarations/known-types.js';
-import type { ProtocolVersions } from '../declarations/protocol-versions.js';
+import type { KnownTypes } from '../schemas/known-types.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface HeartbeatSenderParts {
   readonly workQueue: WorkQueue;
@@ -183,21 +183,21 @@ function isJoining(workQueue: WorkQueue, shard: number): boolean {
 }
 
 /**
- * A heartbeat for external consumers of the control topic, as canonical JSON: `{v, kind, system, region, actor,
+ * A heartbeat for external consumers of the control topic, as canonical JSON: `{v, kind, deployment, region, actor,
  * process, number, renewals, shardCount, shards: {shard: {lastSeq, stored, applied}}}`.
  */
 function encodeHeartbeatRecord(
-  { system, shards: shardCount }: RegionContext['identity'],
+  { deployment, shards: shardCount }: RegionContext['identity'],
   { region, actor, process, number, renewals, shards }: Heartbeat,
 ): string {
   const byShard: Record<string, Json> = {};
   for (const { shard, lastSeq, stored, applied } of shards)
     byShard[String(shard)] = { lastSeq, stored: encodeVector(stored), applied: encodeVector(applied) };
-  const head = { v: 1, kind: 'heartbeat', system, region, actor, process, number };
+  const head = { v: 1, kind: 'heartbeat', deployment, region, actor, process, number };
   return canonicalText({ ...head, renewals: renewals?.count ?? 0, shardCount, shards: byShard });
 }
 
-/** Which database wrote a heartbeat record, and how often it had renewed its leases; `undefined` if this region of this system has not signed it. */
+/** Which database wrote a heartbeat record, and how often it had renewed its leases; `undefined` if this region of this deployment has not signed it. */
 export function readHeartbeatRecord(
   { value, proof }: IncomingRecord,
   { identity, auth, hashing }: Pick<RegionContext, 'identity' | 'auth' | 'hashing'>,
@@ -205,6 +205,10 @@ export function readHeartbeatRecord(
   const text = proof && auth.verify(identity.region, value, proof) ? hashing.fromUtf8(value) : undefined;
   // The region signs other texts with the same key.
   if (text?.startsWith('{') !== true) return undefined;
-  const { system, actor, renewals } = parseJson(text) as { system: string; actor: string; renewals: number };
-  return system === identity.system ? { actor, renewals } : undefined;
+  const { deployment, actor, renewals } = parseJson(text) as {
+    deployment: string;
+    actor: string;
+    renewals: number;
+  };
+  return deployment === identity.deployment ? { actor, renewals } : undefined;
 }

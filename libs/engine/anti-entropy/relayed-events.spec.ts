@@ -79,6 +79,6 @@ describe('events that a third region passes on', () => {
     await world.clock.until(() => responses > 0, 'ap fetches the events');
     await world.clock.advance(2_000);
     expect(world.storedOf('ap', 'us', 'likes', 'a')).toBe(0);
-    expect(world.count('records_refused_total')).toBeGreaterThan(0);
+    expect(world.count('records_rejected_total')).toBeGreaterThan(0);
   });
 });

@@ -114,7 +114,7 @@ describe('a process that the other regions do not reach', () => {
 
   it.each([1, 2])('serves bounded reads of each of %i shards', async (shards) => {
     const { world, hidden, idsOf } = await harness(shards);
-    const level = { kind: 'bounded', maxMillis: 2_000, otherwise: 'refuse' } as const;
+    const level = { kind: 'bounded', maxMillis: 2_000, otherwise: 'reject' } as const;
     for (const id of idsOf('likes'))
       await expect(world.run(hidden.read({ type: 'likes', id }, { ...wait, level }))).resolves.toBeDefined();
   });

@@ -82,7 +82,7 @@ export class Missing extends Error {
         }
       | { readonly kind: 'conflicts'; readonly entity: EntityRef; readonly above: VersionVector }
       | { readonly kind: 'checkpoint'; readonly entity: EntityRef }
-      | { readonly kind: 'base'; readonly entity: EntityRef }
+      | { readonly kind: 'base-snapshot'; readonly entity: EntityRef }
       /** Events that the log of the entity has lost. */
       | { readonly kind: 'lost'; readonly entity: EntityRef }
       /** Too many events for a batch. */

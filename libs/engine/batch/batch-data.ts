@@ -20,14 +20,14 @@ interface Tail {
 
 /**
  * What a batch knows of one shard besides its own changes. `BatchLoader` fills it before the batch is decided, and adds what a
- * step of the batch lacked (it threw `Missing`). Kept until the batch is committed.
+ * step of the batch was missing (it threw `Missing`). Kept until the batch is committed.
  */
 export class BatchData {
   private readonly tails = new Map<string, Tail>();
   private readonly conflictRows = new Map<string, LoadedConflicts>();
   private readonly checkpoints = new Map<string, Checkpoint>();
   private readonly postponed = new Map<string, Pick<Event, 'entity' | 'dot'>>();
-  private readonly bases = new Map<string, Checkpoint>();
+  private readonly baseSnapshots = new Map<string, Checkpoint>();
   private readonly unreadable = new Map<string, OperatingError>();
   private readonly events = new Map<string, StoredEvent>();
   private readonly entities = new Map<string, CachedEntity | undefined>();
@@ -59,8 +59,8 @@ export class BatchData {
     this.checkpoints.set(key, checkpoint);
   }
 
-  addBase(key: string, base: Checkpoint): void {
-    this.bases.set(key, base);
+  addBaseSnapshot(key: string, baseSnapshot: Checkpoint): void {
+    this.baseSnapshots.set(key, baseSnapshot);
   }
 
   /** This event of the entity, and those received after it, stay pending until the rebuild is prepared. */
@@ -70,7 +70,7 @@ export class BatchData {
 
   /**
    * The entity cannot be rebuilt: its log has a gap, or a later release has applied events that this one cannot read. Events that need
-   * it stay pending, and its commands are refused with the error.
+   * it stay pending, and its commands are rejected with the error.
    */
   markUnreadable(key: string, error: OperatingError): void {
     this.unreadable.set(key, error);
@@ -112,8 +112,8 @@ export class BatchData {
     return this.checkpoints.get(key);
   }
 
-  base(key: string): Checkpoint | undefined {
-    return this.bases.get(key);
+  baseSnapshot(key: string): Checkpoint | undefined {
+    return this.baseSnapshots.get(key);
   }
 
   postponedFrom(key: string): Dot | undefined {

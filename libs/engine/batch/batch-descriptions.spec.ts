@@ -57,7 +57,7 @@ it('leaves a description to the next event if it would make a group too large', 
   expect(await described()).toEqual([false, false, true]);
 });
 
-it('describes a field once in a group, and not in one that is refused', async () => {
+it('describes a field once in a group, and not in one that is rejected', async () => {
   const { write, described } = await started();
   await expect(write(1, 6_000)).rejects.toMatchObject({ code: 'too_large' });
   await write(1, 1, 1);

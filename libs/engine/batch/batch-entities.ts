@@ -38,7 +38,7 @@ export class BatchEntities {
     const type = this.context.types.get(ref.type);
     assert(type !== undefined, 'an entity with applied events has a known type');
     this.addConflicts(entity.rebuild(type));
-    // Also if only a refused command needed it: the conflicts of an outdated entity are stored together with its state.
+    // Also if only a rejected command needed it: the conflicts of an outdated entity are stored together with its state.
     this.changedKeys.add(key);
     this.counts.rebuilds.push(ref.type);
     return entity;

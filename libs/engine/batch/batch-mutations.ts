@@ -9,7 +9,7 @@ const noRows: readonly MutationRow[] = [];
 
 /**
  * Mutation records of the commands in a batch: those that were read from the database, and those that the batch adds.
- * `ShardBatch.decideCommand` uses them to answer retries, and refuses an id that another command has used.
+ * `ShardBatch.decideCommand` uses them to answer retries, and rejects an id that another command has used.
  */
 export class BatchMutations {
   readonly added: MutationRow[] = [];

@@ -6,8 +6,8 @@ import type { QuarantinedReason } from '@atoll/core/entity/readiness.js';
 import type { MutationRow, ConflictRow } from '../ports/event-log.js';
 
 /** A command that was not executed. */
-export interface Refused {
-  readonly kind: 'refused';
+export interface RejectedDecision {
+  readonly kind: 'rejected';
   readonly error: OperatingError;
 }
 
@@ -30,7 +30,7 @@ export type CommandDecision =
       readonly hasUnread: boolean;
       readonly dependencies?: Dependencies;
     }
-  | Refused;
+  | RejectedDecision;
 
 /**
  * What happened to a received event. `early`: events before it are missing. `fork`: two events have the same dot.
@@ -45,8 +45,8 @@ export function entityQuarantined({ type, id }: EntityRef): OperatingError {
   );
 }
 
-export function refuse(code: ErrorCode, detail: string): Refused {
-  return { kind: 'refused', error: new OperatingError(code, detail) };
+export function reject(code: ErrorCode, detail: string): RejectedDecision {
+  return { kind: 'rejected', error: new OperatingError(code, detail) };
 }
 
 /** Counts for metrics. They are reported after the commit. */

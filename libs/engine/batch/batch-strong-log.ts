@@ -110,7 +110,7 @@ export class BatchStrongLog {
     if (committed.hasLostMajority)
       return new OperatingError(
         'no_majority',
-        'the leader of the shard has lost contact with a majority of its members',
+        'the leader of the shard has lost contact with a majority of its voters',
       );
     if (committed.undecidedBytes + this.addedBytes > context.undecidedBytesMax / 2)
       return new OperatingError('overloaded', 'too many changes of the shard are not decided yet');
@@ -143,7 +143,7 @@ export class BatchStrongLog {
   /**
    * Writes the term start entry of this region, as the winner of an election.
    *
-   * @returns `undefined` if the region has promised a later epoch meanwhile, or lacks events up to `adopted`
+   * @returns `undefined` if the region has promised a later epoch meanwhile, or is missing events up to `adopted`
    */
   startTerm(election: { readonly epoch: Epoch; readonly adopted: Position }): TermStart | undefined {
     if (!mayStartTerm(this.consensus, election, this.stored)) return undefined;
@@ -224,7 +224,7 @@ export class BatchStrongLog {
 
   private recordStatus(event: Event, status: 'decided' | 'discarded'): void {
     const { dot, mutation, entity, epoch = '' } = event;
-    // Records of type moves come from no command, so no client repeats them.
+    // Records of type moves come from no command, so no client retries them.
     const rows = isTypeMovesEntity(entity) ? [] : this.context.mutations.rowsOf(mutation.id);
     const record = rows.find((row) => sameDot(row.dot, dot) && row.shard === this.shardState.shard);
     this.removed.set(dotKey(dot), dot);

@@ -82,7 +82,7 @@ describe('a command for a type that was moved', () => {
     expect(later.checkCommand(type, entity, 'eventual')).toBeUndefined();
   });
 
-  it('is refused if it was sent for the other consistency', () => {
+  it('is rejected if it was sent for the other consistency', () => {
     expect(batchOn(loosened, 5).checkCommand(type, entity, 'strong')?.code).toBe('type_moving');
     expect(batchOn(opened, 5).checkCommand(type, entity, 'eventual')?.code).toBe('type_moving');
   });

@@ -43,7 +43,7 @@ export interface PhaseRequest {
 
 export type RecordResult =
   /** The record was created, or is not needed any more. */
-  { readonly kind: 'done' } | { readonly kind: 'refused'; readonly error: OperatingError };
+  { readonly kind: 'done' } | { readonly kind: 'rejected'; readonly error: OperatingError };
 
 const done: RecordResult = { kind: 'done' };
 
@@ -147,7 +147,7 @@ export class BatchTypeMoves {
     const { strong, append } = this.context;
     const { shard } = this.committed;
     const error = strong.checkLeader(entityKey(typeMovesEntity(shard)));
-    if (error) return { kind: 'refused', error };
+    if (error) return { kind: 'rejected', error };
     const { epoch } = strong;
     const written = writeTypeRecord(record, shard, `${epoch}.${this.nextDot.seq}`);
     strong.addUndecided(append({ ...written, dot: this.nextDot, context: emptyVector, epoch }));

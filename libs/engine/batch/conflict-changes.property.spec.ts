@@ -18,7 +18,7 @@ import type { Event } from '@atoll/core/events/event.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
 import {
-  copiesAmong,
+  attemptsAmong,
   historySteps,
   playHistory,
   randomBelow,
@@ -90,8 +90,8 @@ class Region {
       added: new Set(added.map(({ dot }) => dotKey(dot))),
       compareWith: eventsToCompare(compared, ownActor).map(({ dot }) => whole.get(dotKey(dot))!),
     };
-    const { copies } = rebuildFromLog(type, [...this.events, ...added]);
-    const input = { ...this.subject, ownActor, copies, finalResolvers: emptyVector, pairsMax };
+    const { attempts } = rebuildFromLog(type, [...this.events, ...added]);
+    const input = { ...this.subject, ownActor, attempts, finalResolvers: emptyVector, pairsMax };
     const all = this.answer(applyPrepared(input, prepared), this.events);
     if (!all) throw new Error('only the region itself has created events meanwhile');
     this.change(all);
@@ -104,9 +104,9 @@ class Region {
     const summary = { isOpen: true, sides: [], resolvers: emptyVector };
     const before = conflicts.size > 0 ? { ...state, conflicts: summary } : state;
     if (!mayChangeConflicts(type, before, added)) return undefined;
-    const { copies } = state;
+    const { attempts } = state;
     const compared = added.map((event) => this.shorten(event));
-    const input = { ...this.subject, added: compared, copies, finalResolvers: emptyVector, pairsMax };
+    const input = { ...this.subject, added: compared, attempts, finalResolvers: emptyVector, pairsMax };
     return this.answer(
       findConflictsAgain(input),
       events.map((event) => this.shorten(event)),
@@ -198,7 +198,7 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
         for (const event of events) {
           if (event.dot.actor !== first.dot.actor || includes(seen, event.dot)) continue;
           // It has received more, or it knows the command already.
-          if (!covers(seen, event.context) || copiesAmong([...added, event], event).length > 0) break;
+          if (!covers(seen, event.context) || attemptsAmong([...added, event], event).length > 0) break;
           created.push(event);
           seen = withDot(seen, event.dot);
         }

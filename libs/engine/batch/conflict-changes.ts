@@ -18,11 +18,11 @@ import { resolveInSteps, type TrackedConflict } from '@atoll/core/conflicts/reso
 import {
   canonicalDotOf,
   commandKey,
-  copiesByDot,
+  attemptsByDot,
   groupIntoCommands,
   withWholeCommands,
   type ExecutedCommand,
-  type CopiesByDot,
+  type AttemptsByDot,
 } from '@atoll/core/crdt/duplicates.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
@@ -115,12 +115,12 @@ export type HistoryRequest =
 export interface AddedEvents extends ConflictSubject {
   /** Without their long values if the history is. */
   readonly added: readonly Event[];
-  /** A field has another policy now, and the added events are all events above `base`. Known conflicts are recorded again. */
+  /** A field has another policy now, and the added events are all events above `baseSnapshot`. Known conflicts are recorded again. */
   readonly isOutdated?: boolean;
   /** Of an outdated entity. `applied`: the events whose conflicts are known. */
-  readonly base?: (Checkpoint & { readonly applied: VersionVector }) | undefined;
+  readonly baseSnapshot?: (Checkpoint & { readonly applied: VersionVector }) | undefined;
   /** Of the entity's state before the added events. */
-  readonly copies: CopiesByDot;
+  readonly attempts: AttemptsByDot;
   /** Of the stored state. */
   readonly finalResolvers: VersionVector;
   /** Default: `pairsPerEventMax`. */
@@ -141,13 +141,13 @@ interface ComparedEvents {
   readonly index: ConflictIndex;
   readonly pairs: readonly ConflictPair[];
   readonly events: ReadonlyMap<string, Event>;
-  readonly copies: CopiesByDot;
+  readonly attempts: AttemptsByDot;
   /** The commands of the added events. */
   readonly commands: readonly ExecutedCommand[];
 }
 
 /**
- * Finds the conflicts again of everything that some of the added events, or a copy of them, had not seen. Another event of a
+ * Finds the conflicts again of everything that some of the added events, or another attempt of their commands, had not seen. Another event of a
  * command changes the conflicts of that command, and can change which partners others have.
  *
  * After a network partition this can be a long history. The computation has short steps, and requests what it needs: a batch has
@@ -157,19 +157,19 @@ export function* findConflictsAgain(
   input: AddedEvents,
 ): Generator<HistoryRequest | undefined, ConflictsAgain, unknown> {
   const { type, added, finalResolvers, pairsMax = pairsPerEventMax } = input;
-  let { copies } = input;
+  let { attempts } = input;
   const eventsAbove = function* (
     vector: VersionVector,
   ): Generator<HistoryRequest, readonly Event[], unknown> {
-    const above = withWholeCommands(vector, copies);
+    const above = withWholeCommands(vector, attempts);
     return [...((yield { kind: 'events', above }) as readonly Event[]), ...added];
   };
   const keys = new Set(added.map(commandKey));
   const ofCommands = (yield* eventsAbove(seenBy(added))).filter((event) => keys.has(commandKey(event)));
   const commands = groupIntoCommands(ofCommands);
-  copies = new Map([...copies, ...copiesByDot(commands)]);
-  /** What all added events and their copies had seen keeps its conflicts. */
-  const unaffected = withWholeCommands(seenBy(ofCommands), copies);
+  attempts = new Map([...attempts, ...attemptsByDot(commands)]);
+  /** What all added events and the other attempts of their commands had seen keeps its conflicts. */
+  const unaffected = withWholeCommands(seenBy(ofCommands), attempts);
   let events = yield* eventsAbove(unaffected);
   events = yield* eventsAbove(intersection(unaffected, seenBy(events)));
   // Then it also matters how many others have the same partner.
@@ -180,26 +180,26 @@ export function* findConflictsAgain(
     kind: 'conflicts',
     above: intersection(unaffected, finalResolvers),
   }) as readonly TrackedConflict[];
-  // Events that a base has considered keep their conflicts: they change no revised field, and their partners may be deleted.
-  const base = input.base?.state.events === 0 ? undefined : input.base;
-  const settled = base ? union(unaffected, base.known) : unaffected;
-  const applied = base ? withWholeCommands(base.applied, copies) : emptyVector;
+  // Events that a base snapshot has considered keep their conflicts: they change no revised field, and their partners may be deleted.
+  const baseSnapshot = input.baseSnapshot?.state.events === 0 ? undefined : input.baseSnapshot;
+  const settled = baseSnapshot ? union(unaffected, baseSnapshot.known) : unaffected;
+  const applied = baseSnapshot ? withWholeCommands(baseSnapshot.applied, attempts) : emptyVector;
   const writers = events.filter(({ dot }) => !includes(applied, dot));
-  const unread = new Set(writers.flatMap((event) => unreadSides(event, copies)));
+  const unread = new Set(writers.flatMap((event) => unreadSides(event, attempts)));
   const isAffected = ({ field, low, high }: Pick<ConflictPair, 'field' | 'low' | 'high'>): boolean => {
     const older = [low, high].filter((dot) => includes(settled, dot)).length;
     return older === 0 || (older === 1 && unread.has(sidesText(field, low, high)));
   };
   const index = new ConflictIndex(type, emptyVector, pairsMax);
-  const pairs = (yield* findAllInSteps(index, events, copies)).filter(isAffected);
+  const pairs = (yield* findAllInSteps(index, events, attempts)).filter(isAffected);
   const byDot = new Map(events.map((event) => [dotKey(event.dot), event]));
   const rows = yield* rowsOf(input, pairs, byDot);
   const others = known.filter((conflict) => !isAffected(conflict));
-  const notRead = base ? union(unaffected, base.state.seen) : unaffected;
+  const notRead = baseSnapshot ? union(unaffected, baseSnapshot.state.seen) : unaffected;
   const conflicts = yield* resolveInSteps(
     type,
     [...others.map((conflict) => asOf(notRead, conflict)), ...rows.values()],
-    { events, copies },
+    { events, attempts },
   );
   const before = new Map(known.map((conflict) => [conflict.id, conflict]));
   const found: ConflictRow[] = [];
@@ -212,7 +212,7 @@ export function* findConflictsAgain(
     else if (!areEqual(earlier.resolutions, resolutions)) resolved.push(conflict);
     before.delete(id);
   }
-  const compared = { index, pairs, events: byDot, copies, commands };
+  const compared = { index, pairs, events: byDot, attempts, commands };
   return { found, withdrawn: [...before.keys()], resolved, conflicts, compared };
 }
 
@@ -239,12 +239,14 @@ function* rowsOf(
  * are applied.
  */
 export function eventsToCompare(
-  { index, pairs, events, copies, commands }: ComparedEvents,
+  { index, pairs, events, attempts, commands }: ComparedEvents,
   ownActor: Actor,
 ): readonly Event[] {
   const toCompare = new Map<string, Event>();
   const add = (dot: Dot): ExecutedCommand | undefined => {
-    const ofCommand = (copies.get(dotKey(dot)) ?? [dot]).flatMap((copy) => events.get(dotKey(copy)) ?? []);
+    const ofCommand = (attempts.get(dotKey(dot)) ?? [dot]).flatMap(
+      (attempt) => events.get(dotKey(attempt)) ?? [],
+    );
     for (const event of ofCommand) toCompare.set(dotKey(event.dot), event);
     return groupIntoCommands(ofCommand)[0];
   };
@@ -278,7 +280,7 @@ export interface PreparedConflicts extends ConflictChanges {
 export interface PreparedInput extends ConflictSubject {
   readonly ownActor: Actor;
   /** Of the entity's state with the added events. */
-  readonly copies: CopiesByDot;
+  readonly attempts: AttemptsByDot;
   /** Of the stored state. */
   readonly finalResolvers: VersionVector;
   /** Default: `pairsPerEventMax`. */
@@ -297,7 +299,7 @@ export function* applyPrepared(
   input: PreparedInput,
   { through, compareWith, ...prepared }: PreparedConflicts,
 ): Generator<HistoryRequest | undefined, AllConflicts | undefined, unknown> {
-  const { type, ownActor, copies, finalResolvers, pairsMax } = input;
+  const { type, ownActor, attempts, finalResolvers, pairsMax } = input;
   const recent = (yield { kind: 'events', above: through }) as readonly Event[];
   if (recent.some(({ dot }) => dot.actor !== ownActor)) return undefined;
   const known = (yield { kind: 'conflicts', above: finalResolvers }) as readonly TrackedConflict[];
@@ -306,7 +308,7 @@ export function* applyPrepared(
   const isOfRecent = ({ low, high }: Pick<ConflictPair, 'low' | 'high'>): boolean =>
     ofRecent.has(dotKey(low)) || ofRecent.has(dotKey(high));
   const index = new ConflictIndex(type, emptyVector, pairsMax);
-  const pairs = (yield* findAllInSteps(index, events, copies)).filter(isOfRecent);
+  const pairs = (yield* findAllInSteps(index, events, attempts)).filter(isOfRecent);
   const rows = yield* rowsOf(input, pairs, new Map(events.map((event) => [dotKey(event.dot), event])));
 
   const conflicts = new Map(known.map((conflict) => [conflict.id, conflict]));
@@ -319,7 +321,7 @@ export function* applyPrepared(
   const resolved: TrackedConflict[] = [];
   const changed = yield* resolveInSteps(type, [...found.values(), ...prepared.resolved], {
     events: recent,
-    copies,
+    attempts,
   });
   for (const conflict of changed) {
     const row = found.get(conflict.id);
@@ -339,9 +341,9 @@ function asOf(seen: VersionVector, conflict: TrackedConflict): TrackedConflict {
 }
 
 /** The conflicts of a write with values that its client had not read. A value may have become a duplicate since. */
-function unreadSides({ dot, unread = [] }: Event, copies: CopiesByDot): readonly string[] {
+function unreadSides({ dot, unread = [] }: Event, attempts: AttemptsByDot): readonly string[] {
   return unread.flatMap((value) =>
-    [value.dot, canonicalDotOf(value.dot, copies)].map((side) => sidesText(value.field, dot, side)),
+    [value.dot, canonicalDotOf(value.dot, attempts)].map((side) => sidesText(value.field, dot, side)),
   );
 }
 

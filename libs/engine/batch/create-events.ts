@@ -18,7 +18,7 @@ import type { BatchDescriptions } from './batch-descriptions.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
 import type { MutationRow } from '../ports/event-log.js';
-import { entityQuarantined, refuse, type CommandDecision, type Refused } from './batch-result.js';
+import { entityQuarantined, reject, type CommandDecision, type RejectedDecision } from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import { clusterViewOf, type BatchContext } from './batch-context.js';
 import type { WorkingEntity } from './working-entity.js';
@@ -47,11 +47,11 @@ export interface CreationContext {
 
 export type CreatedEvents =
   | { readonly kind: 'created'; readonly events: readonly StoredEvent[]; readonly clock: HybridClock }
-  | Refused;
+  | RejectedDecision;
 
 /**
- * Creates one event for each part of a command, with consecutive sequence numbers. If one part is refused, the command
- * is refused as a whole (PROTOCOL §8).
+ * Creates one event for each part of a command, with consecutive sequence numbers. If one part is rejected, the command
+ * is rejected as a whole (PROTOCOL §8).
  *
  * Descriptions never make a command too large. If they do not fit, the next events that change the fields have them.
  */
@@ -64,7 +64,7 @@ export function createEvents(batch: CreationContext, command: PreparedCommand): 
 function createGroup(batch: CreationContext, command: PreparedCommand): CreatedEvents {
   const { isClockTrusted, nowMillis, limits } = batch.context;
   if (!isClockTrusted)
-    return refuse('clock_out_of_bounds', 'the clock of this region differs too much from the other regions');
+    return reject('clock_out_of_bounds', 'the clock of this region differs too much from the other regions');
   const parts = partsOf(command);
   const events: StoredEvent[] = [];
   const consistency = command.isStrong === true ? 'strong' : 'eventual';
@@ -79,14 +79,14 @@ function createGroup(batch: CreationContext, command: PreparedCommand): CreatedE
     clock = tick(clock, nowMillis);
     seq += 1;
     const created = createEvent(batch, part, { seq, prev, clock, group, earlier: events, consistency });
-    if (created.kind === 'refused') return group ? withPathOf(created, index) : created;
+    if (created.kind === 'rejected') return group ? withPathOf(created, index) : created;
     const { stored } = created;
     prev = stored.hash;
     bytes += stored.bytes.length;
     events.push(stored);
   }
   if (parts.length > 1 && bytes > limits.groupBytesMax)
-    return refuse(
+    return reject(
       'too_large',
       `the change makes events of ${bytes} bytes; at most ${limits.groupBytesMax} together`,
     );
@@ -94,21 +94,24 @@ function createGroup(batch: CreationContext, command: PreparedCommand): CreatedE
 }
 
 /**
- * Only a leader can keep a group together, so a type that was moved to eventual takes part in none. The refusal is final only when
+ * Only a leader can keep a group together, so a type that was moved to eventual takes part in none. The rejection is final only when
  * this region has the events from before the move: the command may be a retry of one of them.
  */
-function checkAtomic(batch: CreationContext, parts: readonly PreparedCommand[]): Refused | undefined {
+function checkAtomic(
+  batch: CreationContext,
+  parts: readonly PreparedCommand[],
+): RejectedDecision | undefined {
   for (const [index, part] of parts.entries()) {
     const type = batch.context.types.get(part.entity.type);
     if (!type || batch.moves.modeOf(type).kind === 'strong') continue;
     const [code, detail] = ['cross_partition', `${type.name} was moved to eventual`] as const;
     const error = new OperatingError(code, detail, { fields: [{ path: `/changes/${index}`, code, detail }] });
-    return checkReady(batch, part, type, 'eventual') ?? { kind: 'refused', error };
+    return checkReady(batch, part, type, 'eventual') ?? { kind: 'rejected', error };
   }
   return undefined;
 }
 
-type CreatedEvent = { readonly kind: 'created'; readonly stored: StoredEvent } | Refused;
+type CreatedEvent = { readonly kind: 'created'; readonly stored: StoredEvent } | RejectedDecision;
 
 /** The place of an event in the stream of this region. */
 interface Place {
@@ -125,7 +128,7 @@ interface Place {
 function createEvent(batch: CreationContext, part: PreparedCommand, place: Place): CreatedEvent {
   const { context } = batch;
   const type = context.types.get(part.entity.type);
-  if (!type) return refuse('unknown_type', `there is no entity type ${part.entity.type}`);
+  if (!type) return reject('unknown_type', `there is no entity type ${part.entity.type}`);
   const { seq, clock, consistency } = place;
   const notReady = checkReady(batch, part, type, consistency);
   if (notReady) return notReady;
@@ -141,12 +144,12 @@ function createEvent(batch: CreationContext, part: PreparedCommand, place: Place
   if (escrowFields(type).length > 0) at.cluster = clusterViewOf(context, part.mutationId);
   const decision = decideChange(type, state, part, at);
   if (decision.kind === 'rejected') {
-    const { code, detail, path, members = {} } = decision;
+    const { code, detail, path, properties = {} } = decision;
     const fields = [{ path, code, detail }];
-    return { kind: 'refused', error: new OperatingError(code, detail, { fields, members }) };
+    return { kind: 'rejected', error: new OperatingError(code, detail, { fields, properties }) };
   }
   if (textLength > context.limits.entityBytesMax && !onlyRemoves(type, decision.changes))
-    return refuse(
+    return reject(
       'too_large',
       `the entity has ${textLength} bytes; with more than ${context.limits.entityBytesMax} it accepts only deletes and removals`,
     );
@@ -167,14 +170,14 @@ function createEvent(batch: CreationContext, part: PreparedCommand, place: Place
     );
   const unreadable = findUnreadablePart(event);
   if (unreadable !== undefined)
-    return refuse(
+    return reject(
       'invalid_value',
       `the ${unreadable} is too long or malformed: no region could read the event`,
     );
   const stored = toStored(context.hashing, event);
   const { length } = stored.bytes;
   if (length > context.limits.eventBytesMax)
-    return refuse(
+    return reject(
       'too_large',
       `the change makes an event of ${length} bytes; at most ${context.limits.eventBytesMax}`,
     );
@@ -195,12 +198,12 @@ function checkReady(
   part: PreparedCommand,
   type: EntityType,
   consistency: Consistency,
-): Refused | undefined {
+): RejectedDecision | undefined {
   const error =
     context.data.whyUnreadable(part.key) ??
     moves.checkCommand(type, part.entity, consistency) ??
     (consistency === 'strong' ? strong.checkCommand(part, mutations) : undefined);
-  return error ? { kind: 'refused', error } : checkUnapplied(part, unapplied, context);
+  return error ? { kind: 'rejected', error } : checkUnapplied(part, unapplied, context);
 }
 
 interface DecidedChange {
@@ -243,24 +246,24 @@ export function toStored(hashing: Hashing, event: Event): StoredEvent {
 }
 
 /** Adds to the error which part of an atomic change it is about, as a path in the request's list of changes. */
-function withPathOf({ error }: Refused, index: number): Refused {
-  const { code, message, members } = error;
+function withPathOf({ error }: RejectedDecision, index: number): RejectedDecision {
+  const { code, message, properties } = error;
   const path = `/changes/${index}`;
   const fields =
     error.fields.length > 0
       ? error.fields.map((field) => ({ ...field, path: path + field.path }))
       : [{ path, code, detail: message }];
-  return { kind: 'refused', error: new OperatingError(code, message, { fields, members, cause: error }) };
+  return { kind: 'rejected', error: new OperatingError(code, message, { fields, properties, cause: error }) };
 }
 
 /** The outcome of a command that was executed before, under the same mutation id. */
-export function repeatOutcome(
+export function outcomeOfRetry(
   command: PreparedCommand,
   row: MutationRow,
   type: EntityType | undefined,
   state: EntityState,
 ): CommandDecision {
-  if (type && isDiscarded(type, state, row.dot)) return { kind: 'refused', error: escrowRevoked() };
+  if (type && isDiscarded(type, state, row.dot)) return { kind: 'rejected', error: escrowRevoked() };
   const { observed } = command;
   const hasUnread =
     type !== undefined && hasUnreadSiblings(type, state, { dot: row.dot, ...(observed && { observed }) });
@@ -276,29 +279,29 @@ function checkVersion(
   consistency: Consistency,
   { seen, liveUpdates, erased }: EntityState,
   lastSeqs: ReadonlyMap<Actor, number>,
-): Refused | undefined {
+): RejectedDecision | undefined {
   const isStrong = consistency === 'strong';
   const where = isStrong ? 'at the leader of its shard' : 'in this region';
   const exists = liveUpdates.size > 0;
   if (ifMatch === 'absent' && exists)
-    return refuse('precondition_failed', `the entity exists already ${where} (If-None-Match: *)`);
+    return reject('precondition_failed', `the entity exists already ${where} (If-None-Match: *)`);
   if (ifMatch === 'exists' && !exists)
-    return refuse('precondition_failed', `the entity does not exist ${where} (If-Match: *)`);
+    return reject('precondition_failed', `the entity does not exist ${where} (If-Match: *)`);
   if (typeof ifMatch === 'object' && !ifMatch.some((version) => compare(version, seen) === 'equal'))
-    return refuse('precondition_failed', `the entity has another version ${where} than If-Match names`);
+    return reject('precondition_failed', `the entity has another version ${where} than If-Match names`);
   if (!observed) return undefined;
   if (observed.size > 0 && isErased({ context: observed }, erased?.by))
-    return refuse('precondition_failed', 'the entity was erased after the observed version; read it again');
+    return reject('precondition_failed', 'the entity was erased after the observed version; read it again');
   if (isStrong && compare(observed, seen) !== 'equal')
-    return refuse(
+    return reject(
       'precondition_failed',
       'the leader has another version than the one observed; read the entity again',
     );
   const missing = firstMissing({ wanted: observed, have: seen });
   if (!missing) return undefined;
   return isLost(lastSeqs, missing)
-    ? refuse('precondition_failed', 'the observed version was lost with a database; read the entity again')
-    : refuse('not_caught_up', 'this region has not received the observed version yet');
+    ? reject('precondition_failed', 'the observed version was lost with a database; read the entity again')
+    : reject('not_caught_up', 'this region has not received the observed version yet');
 }
 
 /** Whether a command that is to resolve a conflict does so, without replacing values that its client does not know. */
@@ -307,32 +310,32 @@ function checkResolution(
   type: EntityType,
   state: EntityState,
   event: Event,
-): Refused | undefined {
+): RejectedDecision | undefined {
   if (!conflict) return undefined;
   const { field, low, high, places } = conflict;
   const written = writtenPlaces(type, field, event);
   if (written !== 'all' && !places.some((place) => written.has(place)))
-    return refuseField('invalid_value', '/operations', [
+    return rejectField('invalid_value', '/operations', [
       `the conflict is about another part of the field ${field}`,
     ]);
-  const { observes } = stampOfEvent(event, state.copies);
+  const { observes } = stampOfEvent(event, state.attempts);
   if (!observes(low) || !observes(high))
-    return refuse(
+    return reject(
       'precondition_failed',
-      'the observed version lacks a side of the conflict; read the entity again',
+      'the observed version is missing a side of the conflict; read the entity again',
     );
   const further = observed ? [] : furtherValues(type, state, conflict);
   if (further.length === 0) return undefined;
-  return refuseField(
+  return rejectField(
     'observed_required',
     '/observed',
     further.map((value) => `the field ${field} also has the value ${value}`),
   );
 }
 
-function refuseField(code: ErrorCode, path: string, details: readonly string[]): Refused {
+function rejectField(code: ErrorCode, path: string, details: readonly string[]): RejectedDecision {
   const fields = details.map((detail) => ({ path, code, detail }));
-  return { kind: 'refused', error: new OperatingError(code, details.join('; '), { fields }) };
+  return { kind: 'rejected', error: new OperatingError(code, details.join('; '), { fields }) };
 }
 
 /** A command has to wait for unapplied events that its session has seen, and for those of its own region. */
@@ -340,7 +343,7 @@ function checkUnapplied(
   command: PreparedCommand,
   unapplied: BatchUnapplied,
   context: Pick<BatchContext, 'ownActor' | 'types'>,
-): Refused | undefined {
+): RejectedDecision | undefined {
   if (unapplied.isEmpty) return undefined;
   for (const row of unapplied.rowsOf(command.key)) {
     const isOwn = row.dot.actor === context.ownActor;
@@ -350,8 +353,8 @@ function checkUnapplied(
       command.kind !== 'erase' &&
       escrowFields(context.types.get(command.entity.type)).length > 0;
     if (!isOwn && !mayChangeEscrow && !includes(command.sessionVector, row.dot)) continue;
-    if (row.state === 'quarantined') return { kind: 'refused', error: entityQuarantined(row.entity) };
-    return refuse('not_caught_up', 'this region has not applied an event yet that the session has seen');
+    if (row.state === 'quarantined') return { kind: 'rejected', error: entityQuarantined(row.entity) };
+    return reject('not_caught_up', 'this region has not applied an event yet that the session has seen');
   }
   return undefined;
 }

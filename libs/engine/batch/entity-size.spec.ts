@@ -4,7 +4,7 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import type { FieldOperation } from '../ports/service.js';
 import { EntityCache } from '../shard/entity-cache.js';
 
-it('refuses to let an entity grow beyond its limit, but deletes it', async () => {
+it('does not let an entity grow beyond its limit, but deletes it', async () => {
   const world = await MemoryWorld.started({ regions: ['us', 'eu'], limits: { entityBytesMax: 1_000 } });
   const entity = { type: 'likes', id: 'large' };
   const submit = (command: object) =>

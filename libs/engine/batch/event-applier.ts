@@ -60,7 +60,7 @@ export class EventApplier {
 
   /**
    * Checks the unapplied events of an entity again, and applies those that are ready now. After a restart with another
-   * release or declaration that may include quarantined events.
+   * release or schema that may include quarantined events.
    *
    * @throws Missing
    */
@@ -221,7 +221,7 @@ export class EventApplier {
     // A commit cannot add and remove the same mutation record. `DependencyWatch` replays the event after this one.
     const isCommitted = event.dot.seq <= committedSeq(event.dot.actor);
     if (lastSeqs.size === 0 || event.epoch !== undefined || !isCommitted) return false;
-    // No region executes a command whose copy it has applied. So this context names events of a branch that was given up.
+    // No region executes a command after it has applied an attempt of it. So this context names events of a branch that was given up.
     if (readiness.kind === 'quarantined')
       return readiness.reason === 'duplicate_in_context' && lastSeqs.has(event.dot.actor);
     return this.groupOf(event).some(({ entity, context }) => {
@@ -283,7 +283,7 @@ export class EventApplier {
       isEntityQuarantined,
       ownActor: context.ownActor,
       nowMillis: context.nowMillis,
-      copies: this.duplicateDots(event),
+      attempts: this.duplicateDots(event),
       missingDependency: this.missingDependencyOf(event),
       shards: context.shardCount,
       unapplied: this.unappliedDots(event),

@@ -16,8 +16,8 @@ import { BatchDescriptions } from './batch-descriptions.js';
 import { BatchEntities } from './batch-entities.js';
 import { EventApplier } from './event-applier.js';
 import type { WorkingEntity } from './working-entity.js';
-import { noCounts, refuse, type CommandDecision, type StoreDecision } from './batch-result.js';
-import { createEvents, repeatOutcome, toStored } from './create-events.js';
+import { noCounts, reject, type CommandDecision, type StoreDecision } from './batch-result.js';
+import { createEvents, outcomeOfRetry, toStored } from './create-events.js';
 import { BatchMutations } from './batch-mutations.js';
 import { BatchUnapplied } from './batch-unapplied.js';
 import { Missing, type BatchContext, type UnstampedEvent } from './batch-context.js';
@@ -39,7 +39,7 @@ import { withLostEvents, type Cursor, type ShardState } from '../shard/shard-sta
  * ```
  *
  * A batch works on its own copy of the shard's state, without I/O, clock or randomness. So it can be decided again from the
- * start when a step lacks data (it throws `Missing`), or when the commit fails. Timestamps of a batch that was not
+ * start when a step is missing data (it throws `Missing`), or when the commit fails. Timestamps of a batch that was not
  * committed are never used (PROTOCOL §2).
  */
 export class ShardBatch {
@@ -96,7 +96,7 @@ export class ShardBatch {
   /** Decides a command of this region, or finds the outcome of its first try. @throws Missing */
   decideCommand(command: PreparedCommand): CommandDecision {
     if (!serves(this.committed.joinState))
-      return refuse(
+      return reject(
         'unavailable',
         'this region joins the others with a new database, and accepts no writes yet',
       );
@@ -114,15 +114,15 @@ export class ShardBatch {
     if (earlier?.digest === command.digest) {
       // Its dependencies belong to the session token, and the entity has them only once the event is applied.
       if (command.consistency === 'causal' && this.unapplied.findPending(command.key, earlier.dot))
-        return refuse('not_caught_up', 'the event of this command is not applied in this region yet');
+        return reject('not_caught_up', 'the event of this command is not applied in this region yet');
       const { state } = this.entities.rebuilt(command.entity, command.key);
-      return repeatOutcome(command, earlier, this.context.types.get(command.entity.type), state);
+      return outcomeOfRetry(command, earlier, this.context.types.get(command.entity.type), state);
     }
     if (records.length > 0)
-      return refuse('mutation_reused', 'this mutation id was used before with another command');
+      return reject('mutation_reused', 'this mutation id was used before with another command');
     const origin = originOf(command.mutationId);
     if (origin && origin.createdMillis <= this.context.mutationHorizonMillis)
-      return refuse(
+      return reject(
         'mutation_expired',
         'the mutation id is too old to know whether its command was executed before; it was not executed now',
       );
@@ -146,7 +146,7 @@ export class ShardBatch {
       },
       command,
     );
-    if (created.kind === 'refused') return created;
+    if (created.kind === 'rejected') return created;
     this.clock = created.clock;
     for (const stored of created.events) this.storeOwn(stored);
     const [event, ...also] = created.events.map((stored) => stored.event);

@@ -25,7 +25,7 @@ import {
   withConflicts,
 } from '@atoll/core/conflicts/entity-conflicts.js';
 import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
-import type { CopiesByDot } from '@atoll/core/crdt/duplicates.js';
+import type { AttemptsByDot } from '@atoll/core/crdt/duplicates.js';
 import { applyEvent } from '@atoll/core/entity/apply-event.js';
 import {
   canRebuildFrom,
@@ -111,9 +111,9 @@ export class WorkingEntity {
     this.previousIndex = loaded ? undefined : cached?.index;
     this.prepared = this.isOutdated ? undefined : context.data.preparedConflicts(this.key);
     if (this.isOutdated) {
-      // Everything above the base is applied again.
-      const { base, events } = this.wholeLog();
-      this.outdatedStart = base;
+      // Everything above the base snapshot is applied again.
+      const { baseSnapshot, events } = this.wholeLog();
+      this.outdatedStart = baseSnapshot;
       this.state = this.outdatedStart.state;
       const erasures = stored.erased?.by;
       this.addErased(events.filter((event) => isErased(event, erasures)));
@@ -122,7 +122,7 @@ export class WorkingEntity {
       );
       this.cachedEvents = [];
       this.tailAbove = emptyVector;
-      // All its events are in the base, or erased.
+      // All its events are in the base snapshot, or erased.
       if (!this.needsRebuild) this.endRebuild();
     }
     this.conflicts = new EntityConflicts({
@@ -173,7 +173,7 @@ export class WorkingEntity {
   private erase(type: EntityType, erasure: Event): ConflictChanges {
     const withdrawn = this.conflictsAbove(emptyVector).map(({ id }) => id);
     this.addErased([...this.waiting, erasure]);
-    this.conflicts.replace(type, this.state.copies, []);
+    this.conflicts.replace(type, this.state.attempts, []);
     this.endRebuild();
     return this.recorded({ ...nothingChanged, withdrawn });
   }
@@ -195,7 +195,7 @@ export class WorkingEntity {
     const before = withConflicts(this.state, this.conflicts.known(this.context.stable));
     const changes =
       this.isOutdated || mayChangeConflicts(type, before, waiting)
-        ? this.findConflictsAgain(type, waiting, state.copies)
+        ? this.findConflictsAgain(type, waiting, state.attempts)
         : nothingChanged;
     this.state = state;
     this.updateDependencies(dependencies, waiting);
@@ -239,8 +239,8 @@ export class WorkingEntity {
   /** The conflicts that the event resolves. @throws Missing */
   private resolveConflicts(type: EntityType, event: Event): readonly TrackedConflict[] {
     if (missedFinalResolver(this.conflicts, event))
-      this.conflicts.replace(type, this.state.copies, this.conflictsAbove(emptyVector));
-    const resolved = this.conflicts.apply(type, this.state.copies, event);
+      this.conflicts.replace(type, this.state.attempts, this.conflictsAbove(emptyVector));
+    const resolved = this.conflicts.apply(type, this.state.attempts, event);
     if (resolved) return resolved;
     throw new Missing({ kind: 'conflicts', entity: this.entity, above: this.conflicts.finalResolvers });
   }
@@ -264,7 +264,7 @@ export class WorkingEntity {
     if (found.kind === 'incomplete') throw this.missingTail(found.above, event);
     if (found.pairs.length === 0) return [];
     const rows = this.rowsOf(type, found.pairs, [...found.partners, event]);
-    this.conflicts.add(type, this.state.copies, rows);
+    this.conflicts.add(type, this.state.attempts, rows);
     return rows;
   }
 
@@ -278,7 +278,7 @@ export class WorkingEntity {
     this.comparisonCount += 1;
     this.index = this.previousIndex?.take();
     if (this.index) for (const event of withoutErased(this.newEvents, this.erasures)) this.index.add(event);
-    else if (this.comparisonCount > 1) this.index = indexOfTail(type, tail, this.state.copies);
+    else if (this.comparisonCount > 1) this.index = indexOfTail(type, tail, this.state.attempts);
     return this.index;
   }
 
@@ -286,17 +286,22 @@ export class WorkingEntity {
   private findConflictsAgain(
     type: EntityType,
     added: readonly Event[],
-    copies: CopiesByDot,
+    attempts: AttemptsByDot,
   ): ConflictChanges {
     const first = added.find((event) => this.isReceived(event));
     const { isOutdated, state, context } = this;
     const seen = context.data.entity(this.key)?.state.seen ?? emptyVector;
-    const base = this.outdatedStart && { ...this.outdatedStart, applied: seen };
-    const before = { isOutdated, base, copies: state.copies, finalResolvers: this.conflicts.finalResolvers };
+    const baseSnapshot = this.outdatedStart && { ...this.outdatedStart, applied: seen };
+    const before = {
+      isOutdated,
+      baseSnapshot,
+      attempts: state.attempts,
+      finalResolvers: this.conflicts.finalResolvers,
+    };
     const input = { ...this.subject(type), ...before, added };
     const changes =
-      this.preparedChanges(type, added, copies) ?? this.answer(findConflictsAgain(input), first);
-    this.conflicts.replace(type, copies, changes.conflicts);
+      this.preparedChanges(type, added, attempts) ?? this.answer(findConflictsAgain(input), first);
+    this.conflicts.replace(type, attempts, changes.conflicts);
     return changes;
   }
 
@@ -304,7 +309,7 @@ export class WorkingEntity {
   private preparedChanges(
     type: EntityType,
     added: readonly Event[],
-    copies: CopiesByDot,
+    attempts: AttemptsByDot,
   ): AllConflicts | undefined {
     const { prepared } = this;
     const isPrepared = ({ dot }: Event): boolean => prepared?.added.has(dotKey(dot)) === true;
@@ -314,7 +319,9 @@ export class WorkingEntity {
     if (added.length !== prepared.added.size) return undefined;
     const { ownActor } = this.context;
     const { finalResolvers } = this.conflicts;
-    return this.answer(applyPrepared({ ...this.subject(type), ownActor, copies, finalResolvers }, prepared));
+    return this.answer(
+      applyPrepared({ ...this.subject(type), ownActor, attempts, finalResolvers }, prepared),
+    );
   }
 
   private isReceived({ dot }: Event): boolean {
@@ -385,18 +392,19 @@ export class WorkingEntity {
     const events = [...above, ...added];
     if (this.isComplete(start, above) && canRebuildFrom(type, checkpoint, events)) return { start, events };
     prepare(this.state.events);
-    const { base, events: logged } = this.wholeLog();
-    return { start: base.state, events: [...logged, ...added] };
+    const { baseSnapshot, events: logged } = this.wholeLog();
+    return { start: baseSnapshot.state, events: [...logged, ...added] };
   }
 
-  /** The base, and the applied events above it. The base is read last: it has the events that were deleted meanwhile. @throws Missing */
-  private wholeLog(): { readonly base: Checkpoint; readonly events: readonly Event[] } {
+  /** The base snapshot, and the applied events above it. The base snapshot is read last: it has the events that were compacted meanwhile. @throws Missing */
+  private wholeLog(): { readonly baseSnapshot: Checkpoint; readonly events: readonly Event[] } {
     const isWhole = this.isComplete(emptyEntity, this.eventsAbove(emptyVector));
-    const base = isWhole ? emptyCheckpoint : this.context.data.base(this.key);
-    if (!base) throw new Missing({ kind: 'base', entity: this.entity });
-    const events = this.eventsAbove(base.state.seen);
-    if (!this.isComplete(base.state, events)) throw new Missing({ kind: 'lost', entity: this.entity });
-    return { base, events };
+    const baseSnapshot = isWhole ? emptyCheckpoint : this.context.data.baseSnapshot(this.key);
+    if (!baseSnapshot) throw new Missing({ kind: 'base-snapshot', entity: this.entity });
+    const events = this.eventsAbove(baseSnapshot.state.seen);
+    if (!this.isComplete(baseSnapshot.state, events))
+      throw new Missing({ kind: 'lost', entity: this.entity });
+    return { baseSnapshot, events };
   }
 
   private isComplete(start: EntityState, above: readonly Event[]): boolean {
@@ -505,7 +513,7 @@ export class WorkingEntity {
 
   /** None if most of its events were dropped from the tail: building a new one is cheaper then. */
   private reusableIndex(tailLength: number): ReusableIndex | undefined {
-    if (!this.index || this.state.copies.size > 0 || this.index.size > 2 * tailLength) return undefined;
+    if (!this.index || this.state.attempts.size > 0 || this.index.size > 2 * tailLength) return undefined;
     return new ReusableIndex(this.index);
   }
 }

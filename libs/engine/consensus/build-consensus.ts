@@ -1,5 +1,5 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { Declarations } from '../declarations/build-declarations.js';
+import type { Schemas } from '../schemas/build-schemas.js';
 import type { Escrow } from '../escrow/build-escrow.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -24,7 +24,7 @@ export function buildConsensus(
   {
     owned: { clockGuard, commitHealth, owners, workQueue },
     memory: { entities },
-    declarations: { protocolVersions },
+    schemas: { protocolVersions },
     antiEntropy: { antiEntropy, cursors },
     escrow: { decider },
     requests,
@@ -33,7 +33,7 @@ export function buildConsensus(
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
-    readonly declarations: Declarations;
+    readonly schemas: Schemas;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
     readonly requests: PeerRequests;

@@ -14,7 +14,7 @@ import type { TypeMover } from './type-mover.js';
 export interface ConsensusHandlersParts {
   readonly elections: Elections;
   readonly leaders: Pick<LeaderTracker, 'leaderOf'>;
-  readonly memberships: Pick<KnownMemberships, 'systemShard'>;
+  readonly memberships: Pick<KnownMemberships, 'membershipShard'>;
   readonly strongCommands: Pick<StrongCommands, 'confirm' | 'serveCommand'>;
   readonly strongReadRpc: Pick<StrongReadRpc, 'serve'>;
   readonly typeMover: Pick<TypeMover, 'begin' | 'modeAt'>;
@@ -60,11 +60,11 @@ export function consensusHandlers(
     },
     command: {
       action({ shard, command }) {
-        if (shard !== memberships.systemShard || !isMembership(command.entity)) return undefined;
+        if (shard !== memberships.membershipShard || !isMembership(command.entity)) return undefined;
         const proposed = parseProposal(command.operations[0]);
         return {
-          action: 'ChangeMembers',
-          target: { members: proposed && latestOf(proposed).members.join() },
+          action: 'ChangeVoters',
+          target: { voters: proposed && latestOf(proposed).voters.join() },
         };
       },
       async execute({ shard, command, waitMillis }) {

@@ -5,7 +5,7 @@ import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-w
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { like, likesIn, returnTo } from '@atoll/simulation/world-steps.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { ChangeNotice, Command } from '../ports/service.js';
+import type { ChangeNotification, Command } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
 const entity = { type: 'likes', id: 'a' };
@@ -25,7 +25,7 @@ async function led(more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld>
   return world;
 }
 
-/** The leader us is cut off and stores a write. The next leader discards it, and adds 1. */
+/** The leader us is partitioned and stores a write. The next leader discards it, and adds 1. */
 async function discardWrite(world: MemoryWorld): Promise<void> {
   world.links.isolate('us', ['eu', 'ap']);
   const operations = [{ field: 'count', op: 'increment', by: 1_000 }, ...setTitle('discarded').operations];
@@ -54,7 +54,7 @@ async function restartAll(world: MemoryWorld): Promise<void> {
   await world.clock.advance(5_000);
 }
 
-async function whileCutOff(world: MemoryWorld, write: () => Promise<unknown>): Promise<void> {
+async function whilePartitioned(world: MemoryWorld, write: () => Promise<unknown>): Promise<void> {
   world.links.isolate('us', ['eu', 'ap']);
   await write();
   world.links.healAll();
@@ -63,7 +63,7 @@ async function whileCutOff(world: MemoryWorld, write: () => Promise<unknown>): P
 
 function likeInTwoRegions(world: MemoryWorld): Promise<void> {
   const mutationId = world.newMutationId('us');
-  return whileCutOff(world, async () => {
+  return whilePartitioned(world, async () => {
     for (const region of ['us', 'eu']) await like(world, region, 'a', { mutationId });
   });
 }
@@ -93,7 +93,7 @@ describe('a discarded strong write', () => {
 
   it('is not in the value that a delete has removed', async () => {
     const world = await movedToEventual();
-    await whileCutOff(world, async () => {
+    await whilePartitioned(world, async () => {
       await like(world, 'us', 'a', { kind: 'delete', operations: [] });
       await like(world, 'eu');
     });
@@ -109,9 +109,11 @@ describe('a discarded strong write', () => {
   it('is in no feed, whether that follows the changes or resumes later', async () => {
     const world = await led();
     const follow = (region: string, from: { readonly after?: string } = {}) => {
-      const notices: ChangeNotice[] = [];
-      const feed = world.region(region).changes(from, async (notice) => void notices.push(notice));
-      return { feed, notices };
+      const notifications: ChangeNotification[] = [];
+      const feed = world
+        .region(region)
+        .changes(from, async (notification) => void notifications.push(notification));
+      return { feed, notifications };
     };
     const following = regions.map((region) => follow(region));
     const after = await world.run(following[0]!.feed.started);
@@ -120,8 +122,8 @@ describe('a discarded strong write', () => {
     await world.restart('ap');
     const resumed = regions.map((region) => follow(region, { after }));
     await world.clock.advance(2_000);
-    for (const { notices } of [...following, ...resumed])
-      expect(notices.map(({ changedFields }) => changedFields)).toEqual([['count']]);
+    for (const { notifications } of [...following, ...resumed])
+      expect(notifications.map(({ changedFields }) => changedFields)).toEqual([['count']]);
   });
 
   it('does not quarantine a later write of its region where both arrive before the decision', async () => {
@@ -145,7 +147,7 @@ describe('a discarded strong write', () => {
     expect(await world.run(world.region('ap').quarantine(9))).toEqual([]);
     isHeld = false;
     resume();
-    await world.clock.until(() => world.region('ap').refusal === undefined, 'ap has joined');
+    await world.clock.until(() => world.region('ap').rejection === undefined, 'ap has joined');
     expect(await counts(world)).toEqual([3, 3, 3]);
   });
 });

@@ -1,7 +1,7 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { isAbove, nextEpoch, sameEpoch, type Epoch } from '@atoll/core/consensus/epoch.js';
-import { isMajority, mayLead, withoutMember } from '@atoll/core/consensus/membership.js';
+import { isMajority, mayLead, withoutVoter } from '@atoll/core/consensus/membership.js';
 import {
   electionResult,
   preVote,
@@ -34,7 +34,7 @@ export interface ElectionsParts {
 /** A candidate that is preempted by a higher epoch tries again with an epoch above that. */
 const campaignAttemptsMax = 4;
 
-/** Time for a candidate to fetch the log that it lacks, and to get its term start decided, in election timeouts. */
+/** Time for a candidate to fetch the log that it is missing, and to get its term start decided, in election timeouts. */
 const termStartTimeouts = 3;
 
 /** A region that joins with a new database leads only if no other one can, after so many election timeouts. */
@@ -185,7 +185,7 @@ export class Elections {
   /** The regions that may lead a shard. The first one differs from shard to shard, to spread the leaders. */
   candidatesFor(shard: number): readonly string[] {
     const { latest } = this.parts.memberships;
-    const order = latest.members.filter((region) => mayLead(latest, region));
+    const order = latest.voters.filter((region) => mayLead(latest, region));
     const first = shard % order.length;
     return [...order.slice(first), ...order.slice(0, first)];
   }
@@ -205,10 +205,10 @@ export class Elections {
     const { timing, log } = this.context;
     const { requests, memberships } = this.parts;
     const epoch = await this.nextEpochFor(state);
-    const members = memberships.membersOf(epoch.membership);
+    const voters = memberships.votersIn(epoch.membership);
     const supporters = new Set<string>();
     if (preVote(state.strong.consensus, epoch, false)) supporters.add(log.identity.region);
-    const hasMajority = (): boolean => isMajority(members, (region) => supporters.has(region));
+    const hasMajority = (): boolean => isMajority(voters, (region) => supporters.has(region));
     const request = { kind: 'prevote', shard: state.shard, epoch, candidate: log.identity.region } as const;
     const expected = { kind: 'prevoted', millisMax: timing.consensusRequestMillisMax } as const;
     if (!hasMajority())
@@ -224,7 +224,7 @@ export class Elections {
   /**
    * Makes this region the leader, even if there is another one.
    *
-   * @param stopped a member that an operator declared as lost. No promise of it is needed (PROTOCOL §8)
+   * @param stopped a voter that an operator declared as lost. No promise of it is needed (PROTOCOL §8)
    * @returns the new epoch
    * @throws OperatingError no_majority, not_leader, invalid_request
    */
@@ -234,7 +234,7 @@ export class Elections {
     if (!mayLead(memberships.latest, log.identity.region))
       throw new OperatingError(
         'invalid_request',
-        `${log.identity.region} is not a member that may lead shards`,
+        `${log.identity.region} is not a voter that may lead shards`,
       );
     if (!serves(state.joinState))
       throw new OperatingError(
@@ -242,7 +242,7 @@ export class Elections {
         `${log.identity.region} joins with a new database, and cannot lead yet`,
       );
     const { number } = memberships.latest;
-    state.strong.excludedMember = stopped === undefined ? undefined : { region: stopped, membership: number };
+    state.strong.excludedVoter = stopped === undefined ? undefined : { region: stopped, membership: number };
     const tracked = leaders.progressOf(state.shard);
     if (tracked) tracked.isCampaigning = true;
     try {
@@ -266,15 +266,15 @@ export class Elections {
     }
     throw new OperatingError(
       'no_majority',
-      `no majority of the members promised an epoch to ${this.context.log.identity.region}`,
+      `no majority of the voters promised an epoch to ${this.context.log.identity.region}`,
     );
   }
 
   private resultOf({ strong }: ShardState, { membership }: Epoch, promises: Promises): ElectionResult {
     const { all } = this.parts.memberships;
-    const { excludedMember: excluded } = strong;
+    const { excludedVoter: excluded } = strong;
     const isExcluded = excluded?.membership === membership;
-    return electionResult(promises, isExcluded ? withoutMember(all, excluded.region) : all, membership);
+    return electionResult(promises, isExcluded ? withoutVoter(all, excluded.region) : all, membership);
   }
 
   /** Collects promises, of this region first, until the election is decided. */
@@ -284,7 +284,7 @@ export class Elections {
     const promises = new Map<string, Position>();
     const { shard } = state;
     const own = await workQueue.task(shard, (batch) => batch.strong.promise(epoch), noSubjects);
-    if (own.kind === 'refused') {
+    if (own.kind === 'rejected') {
       state.strong.observeEpoch(own.promised);
       return promises;
     }
@@ -347,7 +347,7 @@ export class Elections {
     const mayPromise = votes(state.joinState) && (await memberships.observeWhenStored(state, epoch));
     const result: PromiseResult = mayPromise
       ? await workQueue.task(state.shard, (batch) => batch.strong.promise(epoch), noSubjects)
-      : { kind: 'refused', promised: state.strong.consensus.promised };
+      : { kind: 'rejected', promised: state.strong.consensus.promised };
     progress.notify();
     const granted = result.kind === 'granted';
     if (granted) this.restartTimer(leaders.progressOf(state.shard));

@@ -57,18 +57,18 @@ class Bank {
   }
 
   /** Partitions `us` from the others. */
-  isolate(isCut: boolean): void {
+  isolate(isPartial: boolean): void {
     const { links } = this.world;
     for (const other of ['eu', 'ap'])
       for (const [a, b] of [
         ['us', other],
         [other, 'us'],
       ] as const)
-        if (isCut) links.cut(a, b);
+        if (isPartial) links.cut(a, b);
         else links.heal(a, b);
   }
 
-  async refusal(
+  async rejection(
     work: Promise<unknown>,
   ): Promise<{ readonly code: string; readonly path: string | undefined }> {
     const error: unknown = await work.catch((thrown: unknown) => thrown);
@@ -114,7 +114,7 @@ describe('an atomic change of several entities', () => {
       ...transfer('acme:b', 'acme:a', 1),
       also: [{ ...add('acme:a', 1), ifMatch: [new Map()] }],
     };
-    expect(await bank.refusal(bank.write('eu', stale))).toEqual({
+    expect(await bank.rejection(bank.write('eu', stale))).toEqual({
       code: 'precondition_failed',
       path: '/changes/1',
     });
@@ -124,7 +124,7 @@ describe('an atomic change of several entities', () => {
     expect(await bank.balances('us', 'acme:a', 'acme:b')).toEqual([10, 0]);
   });
 
-  it('has the same outcome when it is repeated, in any region and with a later leader', async () => {
+  it('has the same outcome when it is retried, in any region and with a later leader', async () => {
     const bank = await Bank.started();
     const command = { ...transfer('acme:a', 'acme:b', 3), mutationId: bank.world.newMutationId('us') };
     const first = await bank.write('us', command);
@@ -137,28 +137,28 @@ describe('an atomic change of several entities', () => {
     }
     expect(await bank.balances('us', 'acme:a', 'acme:b')).toEqual([-3, 3]);
     const other = { ...transfer('acme:a', 'acme:b', 4), mutationId: command.mutationId };
-    expect((await bank.refusal(bank.write('us', other))).code).toBe('mutation_reused');
+    expect((await bank.rejection(bank.write('us', other))).code).toBe('mutation_reused');
   });
 
-  it('is refused if no single leader could decide it', async () => {
+  it('is rejected if no single leader could decide it', async () => {
     const bank = await Bank.started();
-    const refused = (also: readonly CommandPart[]): Promise<object> =>
-      bank.refusal(bank.write('us', { ...add('acme:a', 1), also }));
-    expect(await refused([add('other:a', 1)])).toEqual({ code: 'cross_partition', path: '/changes/1' });
-    expect(await refused([add('acme', 1, 'plain')])).toEqual({
+    const rejected = (also: readonly CommandPart[]): Promise<object> =>
+      bank.rejection(bank.write('us', { ...add('acme:a', 1), also }));
+    expect(await rejected([add('other:a', 1)])).toEqual({ code: 'cross_partition', path: '/changes/1' });
+    expect(await rejected([add('acme', 1, 'plain')])).toEqual({
       code: 'cross_partition',
       path: '/changes/1',
     });
-    expect(await refused([add('acme:a', 1, 'loose')])).toEqual({
+    expect(await rejected([add('acme:a', 1, 'loose')])).toEqual({
       code: 'cross_partition',
       path: '/changes/1',
     });
-    expect(await refused([add('acme:b', 1), add('acme:a', 1)])).toEqual({
+    expect(await rejected([add('acme:b', 1), add('acme:a', 1)])).toEqual({
       code: 'duplicate_entity',
       path: '/changes/2',
     });
     const tooMany = Array.from({ length: 100 }, (_, at) => add(`acme:${at}`, 1));
-    expect((await bank.refusal(bank.write('us', { ...add('acme:a', 1), also: tooMany }))).code).toBe(
+    expect((await bank.rejection(bank.write('us', { ...add('acme:a', 1), also: tooMany }))).code).toBe(
       'too_large',
     );
     expect(await bank.balances('us', 'acme:a')).toEqual([null]);
@@ -170,7 +170,7 @@ describe('an atomic change of several entities', () => {
       ...add('acme:b', 1),
       operations: [{ field: 'colour', op: 'set', value: 'red' }],
     };
-    expect(await bank.refusal(bank.write('us', { ...add('acme:a', 1), also: [wrong] }))).toEqual({
+    expect(await bank.rejection(bank.write('us', { ...add('acme:a', 1), also: [wrong] }))).toEqual({
       code: 'unknown_field',
       path: '/changes/1/operations/0/field',
     });
@@ -185,7 +185,7 @@ describe('an atomic change of several entities', () => {
     bank.isolate(true);
     const mutationId = bank.world.newMutationId('us');
     const command = { ...transfer('acme:a', 'acme:b', 7), mutationId };
-    expect((await bank.refusal(bank.write('us', command, 500))).code).toBe('deadline_exceeded');
+    expect((await bank.rejection(bank.write('us', command, 500))).code).toBe('deadline_exceeded');
     await bank.world.run(bank.world.region('eu').handover(shard, 'eu', true));
     bank.isolate(false);
     const again = await bank.write('us', command, 20_000);
@@ -193,8 +193,8 @@ describe('an atomic change of several entities', () => {
     await bank.world.converged();
     for (const region of regions) {
       expect(await bank.balances(region, 'acme:a', 'acme:b')).toEqual([-8, 8]);
-      const refused = await bank.world.run(bank.world.region(region).discarded(10));
-      expect(refused.map(({ entity, mutationId: of }) => [entity.id, of])).toEqual([
+      const rejected = await bank.world.run(bank.world.region(region).discarded(10));
+      expect(rejected.map(({ entity, mutationId: of }) => [entity.id, of])).toEqual([
         ['acme:a', mutationId],
         ['acme:b', mutationId],
       ]);
@@ -205,7 +205,7 @@ describe('an atomic change of several entities', () => {
     const bank = await Bank.started();
     const early = { ...add('acme:n', 1, 'note'), also: [add('acme:a', 1)] };
     const asking = bank.world.region('us').submit(early, { maxWaitMillis: 1_000, acks: 'local' });
-    expect((await bank.refusal(bank.world.run(asking))).code).toBe('acks_not_available');
+    expect((await bank.rejection(bank.world.run(asking))).code).toBe('acks_not_available');
   });
 
   it('is discarded as a whole even if it was answered before it was decided', async () => {
@@ -226,8 +226,8 @@ describe('an atomic change of several entities', () => {
     bank.isolate(false);
     await bank.world.converged();
     for (const region of regions) {
-      const refused = await bank.world.run(bank.world.region(region).discarded(10));
-      expect(refused.map(({ entity }) => entity.id)).toEqual(['acme:n', 'acme:t']);
+      const rejected = await bank.world.run(bank.world.region(region).discarded(10));
+      expect(rejected.map(({ entity }) => entity.id)).toEqual(['acme:n', 'acme:t']);
       expect(await bank.balancesOf(region, ['note', 'acme:n'], ['tag', 'acme:t'])).toEqual([1, 1]);
     }
   });
@@ -235,7 +235,7 @@ describe('an atomic change of several entities', () => {
   it('cannot change a bounded counter with an escrow lease', async () => {
     const bank = await Bank.started();
     const mixed = { ...add('acme:a', 1), also: [add('acme:t', 1, 'ticket')] };
-    expect(await bank.refusal(bank.write('us', mixed))).toEqual({
+    expect(await bank.rejection(bank.write('us', mixed))).toEqual({
       code: 'invalid_value',
       path: '/changes/1/operations',
     });
@@ -248,7 +248,7 @@ describe('an atomic change of a type that was moved to eventual', () => {
   it.each([
     ['with entities of that type', transfer('acme:a', 'acme:b', 1), '/changes/0'],
     ['with one of a strong type', withReceipt, '/changes/1'],
-  ])('is refused %s, unless it repeats one from before the move', async (_name, command, path) => {
+  ])('is rejected %s, unless it is a retry from before the move', async (_name, command, path) => {
     const bank = await Bank.started();
     const { world } = bank;
     const earlier = { ...command, mutationId: world.newMutationId('us') };
@@ -256,7 +256,7 @@ describe('an atomic change of a type that was moved to eventual', () => {
     const move = { type: 'account', to: 'eventual', isAbort: false, dryRun: false } as const;
     await world.run(world.region('eu').moveType(move, { maxWaitMillis: 20_000 }));
 
-    expect(await bank.refusal(bank.write('eu', command))).toEqual({ code: 'cross_partition', path });
+    expect(await bank.rejection(bank.write('eu', command))).toEqual({ code: 'cross_partition', path });
     expect(await bank.write('eu', earlier)).toMatchObject({ dot, replayed: true });
   });
 });

@@ -30,7 +30,7 @@ export interface VersionedMemberships {
 const undecidedMax = 100;
 
 /**
- * The memberships that are decided, as far as this region knows. They are stored in a strong entity in the system
+ * The memberships that are decided, as far as this region knows. They are stored in a strong entity in the membership
  * shard. Processes that do not own that shard read them from the database.
  */
 export class KnownMemberships {
@@ -47,7 +47,7 @@ export class KnownMemberships {
     private readonly parts: KnownMembershipsParts,
   ) {
     this.latestRead = {
-      known: context.strongMembers ?? firstMembership(context.allRegions),
+      known: context.voters ?? firstMembership(context.allRegions),
       seen: emptyVector,
     };
   }
@@ -61,8 +61,8 @@ export class KnownMemberships {
   }
 
   /** @returns an empty list for a membership that this region does not know */
-  membersOf(number: number): readonly string[] {
-    return membershipOf(this.all, number)?.members ?? [];
+  votersIn(number: number): readonly string[] {
+    return membershipOf(this.all, number)?.voters ?? [];
   }
 
   /**
@@ -87,13 +87,13 @@ export class KnownMemberships {
   }
 
   /**
-   * The position of the first membership record that is not applied, in the log of the system shard that ends at `end`.
+   * The position of the first membership record that is not applied, in the log of the membership shard that ends at `end`.
    *
    * @throws LogUnavailable
    */
   async nextRecord({ strong }: ShardState, end: Position): Promise<Position | undefined> {
     const { log, limits } = this.context;
-    const shard = this.systemShard;
+    const shard = this.membershipShard;
     const records: Position[] = [];
     for (const { dot } of await log.unapplied({ shard, entity: membershipEntity, limit: undecidedMax })) {
       const range = { shard, actor: dot.actor, from: dot.seq, limit: 1, bytesMax: limits.fetchBytesMax };
@@ -110,7 +110,7 @@ export class KnownMemberships {
   }
 
   /** The shard whose strong log contains the memberships. */
-  get systemShard(): number {
+  get membershipShard(): number {
     return hashToShard(membershipEntity, this.context.log.identity.shards);
   }
 
@@ -138,17 +138,17 @@ export class KnownMemberships {
     const { value, seen } = await this.parts.entities.read(membershipEntity);
     const isReported = this.reported > this.latest.number;
     this.reported = 0;
-    const query = { shard: this.systemShard, entity: membershipEntity, limit: undecidedMax };
+    const query = { shard: this.membershipShard, entity: membershipEntity, limit: undecidedMax };
     if (isReported) this.undecided = (await this.context.log.unapplied(query)).length;
     const known = readMemberships(value);
     const found = known && { known, seen };
     if (!found || latestOf(found.known).number <= this.latest.number) return;
     this.latestRead = found;
     if (!isReported) this.undecided = 0;
-    const { number, members, witnesses, stopped } = this.latest;
+    const { number, voters, witnesses, stopped } = this.latest;
     this.context.telemetry.log('info', 'new membership of strong shards', {
       number,
-      members: members.join(),
+      voters: voters.join(),
       witnesses: witnesses.join(),
       stopped: stopped.join(),
     });

@@ -28,10 +28,10 @@ export class LeaderAdmin {
   async handover(shard: number, to: string, force: boolean): Promise<Handover> {
     const { log } = this.context;
     const { memberships } = this.parts;
-    // Another process may have just added the member.
+    // Another process may have just added the voter.
     if (!mayLead(memberships.latest, to)) await memberships.refresh();
     if (!mayLead(memberships.latest, to))
-      throw new OperatingError('invalid_request', `'${to}' is not a member that may lead shards`);
+      throw new OperatingError('invalid_request', `'${to}' is not a voter that may lead shards`);
     if (!Number.isInteger(shard) || shard < 0 || shard >= log.identity.shards)
       throw new OperatingError(
         'invalid_request',
@@ -57,8 +57,8 @@ export class LeaderAdmin {
   }
 
   /**
-   * Makes this region the leader of a shard without a majority, for an operator who states that a member is stopped for
-   * good or destroyed. If there are two members, the other one stores every decided event (PROTOCOL §8).
+   * Makes this region the leader of a shard without a majority, for an operator who states that a voter is stopped for
+   * good or destroyed. If there are two voters, the other one stores every decided event (PROTOCOL §8).
    *
    * @throws OperatingError no_majority, owner_moved, invalid_request
    */
@@ -72,7 +72,7 @@ export class LeaderAdmin {
         `${region} is running, because it received this request; send it to the remaining region`,
       );
     const { number } = memberships.latest;
-    telemetry.log('warn', 'an operator declared a member of strong shards as stopped', { stopped, number });
+    telemetry.log('warn', 'an operator declared a voter in strong shards as stopped', { stopped, number });
     await this.parts.router.sendToOwner({ kind: 'campaign', shard, stopped });
   }
 }

@@ -25,8 +25,8 @@ async function startWorld(preferredLeader?: string): Promise<MemoryWorld> {
 const leadersOf = (world: MemoryWorld): readonly string[] =>
   [...world.region('eu').leaders().values()].map(({ region }) => region);
 
-/** Cuts us off, and waits until the others have elected new leaders. */
-async function cutOffUs(world: MemoryWorld): Promise<void> {
+/** Partitions us from the others, and waits until the others have elected new leaders. */
+async function partitionUs(world: MemoryWorld): Promise<void> {
   world.links.isolate('us', ['eu', 'ap']);
   await world.clock.advance(3_000);
   await world.clock.until(() => !leadersOf(world).includes('us'), 'the others have elected new leaders');
@@ -60,7 +60,7 @@ describe('the preferred leader', () => {
   it('takes strong shards back by planned handovers when it has been healthy for a while', async () => {
     const world = await startWorld('us');
     let written = await writeFor(world, 1_000);
-    await cutOffUs(world);
+    await partitionUs(world);
     written += await writeFor(world, 1_000);
     expect(leadersOf(world)).not.toContain('us');
     world.links.healAll();
@@ -79,12 +79,12 @@ describe('the preferred leader', () => {
   it('takes nothing back while it is interrupted again and again', async () => {
     const world = await startWorld('us');
     await writeFor(world, 1_000);
-    await cutOffUs(world);
+    await partitionUs(world);
     world.links.healAll();
     const won = world.count('elections_won_total');
     for (let turn = 0; turn < 3; turn += 1) {
       await writeFor(world, leaderReturnMillis - 2_000);
-      await cutOffUs(world);
+      await partitionUs(world);
       world.links.healAll();
     }
     expect(leadersOf(world)).not.toContain('us');
@@ -94,12 +94,12 @@ describe('the preferred leader', () => {
   it('waits again for all shards when it is interrupted while one returns', async () => {
     const world = await startWorld('us');
     await writeFor(world, 1_000);
-    await cutOffUs(world);
+    await partitionUs(world);
     world.links.healAll();
     const handovers = (): number =>
       world.requests.filter(({ request }) => request.kind === 'handover').length;
     await world.clock.until(() => handovers() > 0, 'us asks for its first shard');
-    await cutOffUs(world);
+    await partitionUs(world);
     world.links.healAll();
     const before = handovers();
     await world.clock.advance(leaderReturnMillis - 500);
@@ -111,7 +111,7 @@ describe('the preferred leader', () => {
 it('without a preferred leader, leaders stay where they are after a failure', async () => {
   const world = await startWorld();
   await writeFor(world, 1_000);
-  await cutOffUs(world);
+  await partitionUs(world);
   world.links.healAll();
   await writeFor(world, leaderReturnMillis + 3_000);
   expect(leadersOf(world)).not.toContain('us');

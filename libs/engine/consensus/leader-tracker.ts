@@ -21,7 +21,7 @@ import { decodeNotification, encodeNotification, type Notification } from '../pr
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { UndecidedEvent } from '../shard/strong-shard.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { ProtocolVersions } from '../declarations/protocol-versions.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface LeaderTrackerParts {
   readonly processRequests: ProcessRequests;
@@ -29,7 +29,7 @@ export interface LeaderTrackerParts {
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
   readonly memberships: KnownMemberships;
   readonly owners: ShardOwners;
-  readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
+  readonly protocolVersions: Pick<ProtocolVersions, 'rejectionOf'>;
 }
 
 /** Heartbeats that may be late or lost before another region counts as unreachable. */
@@ -57,7 +57,7 @@ export interface PeerProgress {
 
 /**
  * Knows the leader of each strong shard, and how far its log is decided (PROTOCOL §8). Leaders send heartbeats with
- * that position; members answer with acks, and send one after each commit. A leader counts the acks: events that a
+ * that position; voters answer with acks, and send one after each commit. A leader counts the acks: events that a
  * majority stores are decided.
  */
 export class LeaderTracker {
@@ -68,7 +68,7 @@ export class LeaderTracker {
     private readonly parts: LeaderTrackerParts,
   ) {
     context.peers.onNotification((region, payload) => {
-      if (parts.protocolVersions.refusalOf(region) !== undefined) return;
+      if (parts.protocolVersions.rejectionOf(region) !== undefined) return;
       this.receive(region, decodeNotification(payload, context.hashing), true);
     });
   }
@@ -85,7 +85,7 @@ export class LeaderTracker {
       electionTimeoutMillis: undefined,
       isCampaigning: false,
     });
-    if (state.shard === this.parts.memberships.systemShard) this.parts.memberships.refreshSoon();
+    if (state.shard === this.parts.memberships.membershipShard) this.parts.memberships.refreshSoon();
     if (state.strong.undecided.size > 0 || !state.strong.isUnused) this.committed(state);
   }
 
@@ -152,10 +152,10 @@ export class LeaderTracker {
   /** The regions whose acks count in the current epoch. */
   private votersOf({ strong }: ShardState): readonly string[] {
     const { membership } = strong.consensus.promised;
-    const members = this.parts.memberships.membersOf(membership);
-    const { excludedMember: excluded } = strong;
-    if (excluded?.membership !== membership) return members;
-    return members.filter((region) => region !== excluded.region);
+    const voters = this.parts.memberships.votersIn(membership);
+    const { excludedVoter: excluded } = strong;
+    if (excluded?.membership !== membership) return voters;
+    return voters.filter((region) => region !== excluded.region);
   }
 
   /**

@@ -12,7 +12,7 @@ const started = (more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> =
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
   expect(
-    world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`),
+    world.clock.until(() => world.region(region).rejection === undefined, `${region} has joined`),
   ).resolves.toBeUndefined();
 
 /** A database that no longer counts runs once more, and publishes a write to the Kafka of all regions. */
@@ -151,7 +151,7 @@ it('a region stores no part of a longer range that an earlier database sends, be
   await returnTo(world, snapshot);
   world.links.healAll();
   const shard = world.databases.get('us')!.shard(0);
-  await world.clock.until(() => shard.actors.successions.get('eu')?.actor === 'eu~2', 'us accepts eu');
+  await world.clock.until(() => shard.actors.replacementRecords.get('eu')?.actor === 'eu~2', 'us accepts eu');
   await world.clock.advance(3_000);
   respond = async (real) => responses.pop() ?? real();
   await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') > 0, 'us stores the event');
@@ -178,7 +178,7 @@ it('a database that has a lost event of another region does not join', async () 
   world.links.healAll();
   await returnTo(world, snapshotOfAp);
   await world.clock.advance(30_000);
-  expect(world.region('ap').refusal?.message).toContain('empty database');
+  expect(world.region('ap').rejection?.message).toContain('empty database');
   expect(world.databases.get('ap')!.shard(world.shardOf('likes', 'a')).actors.isJoined).toBe(false);
 });
 

@@ -1,15 +1,10 @@
 import { OperatingError } from '@atoll/core/errors.js';
-import {
-  changeMembers,
-  formerMembers,
-  latestOf,
-  type MemberChange,
-} from '@atoll/core/consensus/membership.js';
+import { changeVoters, formerVoters, latestOf, type VoterChange } from '@atoll/core/consensus/membership.js';
 import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import { membershipEntity, readMemberships, writeMemberships } from '@atoll/core/consensus/records.js';
 import { hasStrongType } from '@atoll/core/entity/entity-type.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { Command, MembershipChangeResult, ShardStatus, StrongMembers } from '../ports/service.js';
+import type { Command, MembershipChangeResult, ShardStatus, VoterStatus } from '../ports/service.js';
 import type { KnownMemberships, VersionedMemberships } from './known-memberships.js';
 import type { LeaderAdmin } from './leader-admin.js';
 import type { StrongReadRpc } from './strong-read-rpc.js';
@@ -26,7 +21,7 @@ export interface MembershipAdminParts {
 
 const pollMillis = 50;
 
-/** Commands of operators that show and change the members of strong shards (PROTOCOL §8). */
+/** Commands of operators that show and change the voters of strong shards (PROTOCOL §8). */
 export class MembershipAdmin {
   constructor(
     private readonly context: RegionContext,
@@ -34,7 +29,7 @@ export class MembershipAdmin {
   ) {}
 
   /** As far as this region knows. @throws LogUnavailable, CommitUnknown */
-  async show(): Promise<StrongMembers> {
+  async show(): Promise<VoterStatus> {
     const { memberships } = this.parts;
     const { shards } = this.context.identity;
     const { known } = await memberships.refresh();
@@ -42,11 +37,11 @@ export class MembershipAdmin {
     const found = statuses.flatMap((status, shard) => (status ? [{ shard, ...status }] : []));
     // A shard without a known status may still use any former membership.
     const inUse = statuses.map((status) => status?.decided.membership ?? 0);
-    return { membership: latestOf(known), former: formerMembers(known, inUse), shards: found };
+    return { membership: latestOf(known), former: formerVoters(known, inUse), shards: found };
   }
 
   /**
-   * Adds or removes one region. The change is an event in the strong log of the system shard, so its majority decides
+   * Adds or removes one region. The change is an event in the strong log of the membership shard, so its majority decides
    * it. A region that an operator declares as stopped does not count for that majority. If operators on both sides of a
    * network partition do so, there are two leaders.
    *
@@ -54,27 +49,27 @@ export class MembershipAdmin {
    *   deadline_exceeded, although the change may still be decided
    */
   async change(
-    change: MemberChange,
+    change: VoterChange,
     { dryRun, maxWaitMillis }: { readonly dryRun: boolean; readonly maxWaitMillis: number },
   ): Promise<MembershipChangeResult> {
     const { clock, allRegions, progress, telemetry } = this.context;
     const { memberships, leaderAdmin } = this.parts;
-    // A region that was closed can still be a member.
-    const isMember = memberships.all.some((known) => known.members.includes(change.region));
-    if (!allRegions.includes(change.region) && !(change.kind === 'remove' && isMember))
+    // A region that was closed can still be a voter.
+    const isVoter = memberships.all.some((known) => known.voters.includes(change.region));
+    if (!allRegions.includes(change.region) && !(change.kind === 'remove' && isVoter))
       throw new OperatingError('invalid_request', `'${change.region}' is not a configured region`);
     await this.assertStrongLog();
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;
     for (;;) {
       const { known, seen } = await this.readLatest(change, deadlineMillis);
       const before = latestOf(known);
-      const planned = changeMembers(known, change);
-      if (planned.kind === 'refused') throw new OperatingError('invalid_request', planned.reason);
+      const planned = changeVoters(known, change);
+      if (planned.kind === 'rejected') throw new OperatingError('invalid_request', planned.reason);
       const after = planned.kind === 'same' ? before : planned.next;
       if (planned.kind === 'same' || dryRun) return { before, after, isApplied: false };
-      telemetry.log('warn', 'changing the members of strong shards', { ...change });
+      telemetry.log('warn', 'changing the voters of strong shards', { ...change });
       if (change.kind === 'remove' && change.isStopped)
-        await leaderAdmin.campaignWithout(memberships.systemShard, change.region);
+        await leaderAdmin.campaignWithout(memberships.membershipShard, change.region);
       const [first, ...later] = known;
       const operations = [writeMemberships([first, ...later, after])];
       const command: Command = { entity: membershipEntity, kind: 'update', operations, ifMatch: [seen] };
@@ -98,21 +93,21 @@ export class MembershipAdmin {
    */
   private async assertStrongLog(): Promise<void> {
     if (hasStrongType(this.context.userTypes)) return;
-    const status = await this.statusOf(this.parts.memberships.systemShard);
+    const status = await this.statusOf(this.parts.memberships.membershipShard);
     if (!status || !sameEpoch(status.promised, noEpoch)) return;
     throw new OperatingError(
       'precondition_failed',
-      'members can be changed only if an entity type is strong; declare a type as strong, or move one to strong, first',
+      'voters can be changed only if an entity type is strong; declare a type as strong, or move one to strong, first',
     );
   }
 
   /**
-   * Reads the memberships from the leader. If a member is declared as stopped, there may be none: then this region's
+   * Reads the memberships from the leader. If a voter is declared as stopped, there may be none: then this region's
    * state counts.
    */
-  private async readLatest(change: MemberChange, deadlineMillis: number): Promise<VersionedMemberships> {
+  private async readLatest(change: VoterChange, deadlineMillis: number): Promise<VersionedMemberships> {
     const { memberships, strongReadRpc } = this.parts;
-    const shard = memberships.systemShard;
+    const shard = memberships.membershipShard;
     const local = await memberships.refresh();
     if (change.kind === 'remove' && change.isStopped) return local;
     const found = await strongReadRpc.read([{ shard, entities: [membershipEntity] }], deadlineMillis);

@@ -39,7 +39,7 @@ it('requests that wait for a new leader seldom call the region that is down', as
   expect(refused / (writes.length + reads.length)).toBeLessThan(20);
 });
 
-it('a request for a shard of another process is soon repeated, because that process has waited already', () => {
+it('a request for a shard of another process is soon retried, because that process has waited already', () => {
   const until = vi.fn(() => Promise.resolve(true));
   const clock = { monotonicMillis: () => 1_000 } as Partial<Clock> as Clock;
   const progress = { until } as Partial<ProgressSignal> as ProgressSignal;

@@ -33,7 +33,7 @@ export interface StrongCommandsParts {
   readonly decider: CommandDecider;
   readonly cursors: Pick<RegionCursors, 'waitUntilCovered'>;
   readonly entities: Pick<CommittedEntities, 'read' | 'stateOf'>;
-  /** Refuses what no region may send for that shard. @throws OperatingError */
+  /** Rejects what no region may send for that shard. @throws OperatingError */
   readonly checkCommand: (command: PreparedCommand, shard: number) => void;
 }
 
@@ -268,7 +268,7 @@ export class StrongCommands {
     const { strong } = state;
     for (;;) {
       const epoch = await withTimeout(clock, this.leadershipCheck(state).run(), { deadlineMillis, late });
-      // Another region may lead by now, with commands that this one lacks.
+      // Another region may lead by now, with commands that this one is missing.
       if (!strong.isServing(this.ownActor)) throw notLeader();
       if (epoch !== undefined && sameEpoch(epoch, strong.consensus.promised)) return epoch;
       const leftMillis = deadlineMillis - clock.monotonicMillis();
@@ -307,14 +307,14 @@ export class StrongCommands {
     const { requests, memberships } = this.parts;
     const state = this.stateOf(shard);
     const epoch = state.strong.consensus.promised;
-    const members = memberships.membersOf(epoch.membership);
+    const voters = memberships.votersIn(epoch.membership);
     const promises = new Map<string, Epoch>();
     telemetry.count('leadership_checks_total');
     const { region: here } = log.identity;
     const own = this.confirm(state).then((promised) => promises.set(here, promised));
     const expected = { kind: 'confirmed', millisMax: timing.consensusRequestMillisMax } as const;
     // This region's own row has to be part of the majority.
-    const isEnough = (): boolean => isConfirmedByMajority(epoch, new Map(promises).set(here, epoch), members);
+    const isEnough = (): boolean => isConfirmedByMajority(epoch, new Map(promises).set(here, epoch), voters);
     const askOthers = (): Promise<void> =>
       requests.all(
         { kind: 'confirm', shard, actor: this.ownActor },
@@ -327,7 +327,7 @@ export class StrongCommands {
         },
       );
     await Promise.all([own, isEnough() ? undefined : askOthers()]);
-    return isConfirmedByMajority(epoch, promises, members) ? epoch : undefined;
+    return isConfirmedByMajority(epoch, promises, voters) ? epoch : undefined;
   }
 
   /**

@@ -130,7 +130,7 @@ export class StrongReadRpc {
     return { millisMax: this.context.timing.consensusRequestMillisMax };
   }
 
-  /** Repeats the reads while no leader answers any of them. */
+  /** Retries the reads while no leader answers any of them. */
   private readUntilFound(
     reads: readonly ShardRead[],
     options: Attempt,

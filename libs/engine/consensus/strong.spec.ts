@@ -88,7 +88,7 @@ describe('a strong entity', () => {
     expect((await harness.local('us')).value).toMatchObject({ state: 'authorised' });
   });
 
-  it('refuses the second of two writes that are based on the same version', async () => {
+  it('rejects the second of two writes that are based on the same version', async () => {
     const harness = await StrongWorld.started();
     const { seen } = await harness.write('us', set('created'));
     await harness.write('eu', set('captured', { ifMatch: [new Map(), seen] }));
@@ -107,7 +107,7 @@ describe('a strong entity', () => {
     }
   });
 
-  it('executes a command once that is repeated in another region', async () => {
+  it('executes a command once that is retried in another region', async () => {
     const harness = await StrongWorld.started();
     const command: Command = {
       entity,
@@ -253,12 +253,12 @@ describe('a change of the leader', () => {
     harness.heal();
     const status = () => harness.world.run(harness.world.region('us').writeStatus(mutationId));
     await harness.world.converged();
-    expect(await status()).toMatchObject({ state: 'discarded', entity, copies: [{ region: 'us' }] });
+    expect(await status()).toMatchObject({ state: 'discarded', entity, attempts: [{ region: 'us' }] });
     const again = await harness.write('us', set('stored alone', { mutationId }), 20_000);
     expect(again.dot.actor).toBe('eu~1');
     await harness.world.converged();
-    const copies = [{ region: 'eu' }, { region: 'us', state: 'discarded' }];
-    expect(await status()).toMatchObject({ state: expect.stringMatching(/^(applied|converged)$/), copies });
+    const attempts = [{ region: 'eu' }, { region: 'us', state: 'discarded' }];
+    expect(await status()).toMatchObject({ state: expect.stringMatching(/^(applied|converged)$/), attempts });
     for (const region of regions) {
       expect((await harness.local(region)).value).toMatchObject({ state: 'stored alone' });
       const discarded = await harness.world.run(harness.world.region(region).discarded(10));
@@ -331,7 +331,7 @@ describe('without a majority', () => {
   });
 });
 
-it('a region that is cut off reports that its strong shards have no leader', async () => {
+it('a partitioned region reports that its strong shards have no leader', async () => {
   const harness = await StrongWorld.started();
   await harness.write('us', set('created'));
   await harness.handover('us');
@@ -367,7 +367,7 @@ describe('a leader that does not respond', () => {
 });
 
 describe('a strong command', () => {
-  it('is refused if it is based on an older version than the leader has', async () => {
+  it('is rejected if it is based on an older version than the leader has', async () => {
     const strong = await StrongWorld.started();
     await strong.write('us', set('created'));
     await strong.handover('us');
@@ -400,7 +400,7 @@ describe('a strong command with a try that got no response', () => {
     operations: [{ field: 'units', op, by: 1 }],
   });
 
-  it('is reported as unavailable instead of refused, because the first try may still be executed', async () => {
+  it('is reported as unavailable instead of rejected, because the first try may still be executed', async () => {
     const harness = await StrongWorld.started();
     const { world } = harness;
     await harness.write('us', set('created'));

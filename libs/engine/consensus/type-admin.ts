@@ -45,7 +45,7 @@ export class TypeAdmin {
 
   /**
    * Begins or aborts a move in every shard, and waits until it has ended, for `maxWaitMillis` at most. After that it
-   * continues in the background. A repeated call changes nothing, and shows the progress.
+   * continues in the background. A retried call changes nothing, and shows the progress.
    *
    * @throws OperatingError unknown_type; level_not_available; precondition_failed if the move to abort has already ended
    */
@@ -82,7 +82,7 @@ export class TypeAdmin {
   }
 
   /**
-   * Repeats the request until the shard's leader has accepted it, always for the same phase. So it has no effect if another
+   * Retries the request until the shard's leader has accepted it, always for the same phase. So it has no effect if another
    * operator aborts the move meanwhile.
    */
   private async begin(

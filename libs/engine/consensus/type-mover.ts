@@ -79,7 +79,7 @@ export class TypeMover {
   }
 
   /**
-   * Begins or aborts a move at the leader of the shard. A repeated request changes nothing.
+   * Begins or aborts a move at the leader of the shard. A retried request changes nothing.
    *
    * @throws OperatingError not_leader, no_majority, unknown_type, level_not_available, PeerUnavailable
    */
@@ -98,7 +98,7 @@ export class TypeMover {
       return requests.one(leader, forwarded, { kind: 'mode', millisMax: timing.consensusRequestMillisMax });
     }
     const result = await workQueue.task(shard, (batch) => batch.moves.begin(type, request), noSubjects);
-    if (result.kind === 'refused') throw result.error;
+    if (result.kind === 'rejected') throw result.error;
     return this.modeAt(state, type.name);
   }
 

@@ -203,7 +203,7 @@ describe('moving a type to strong', () => {
     },
   );
 
-  it('answers a repeated command from before the move with the first outcome', async () => {
+  it('answers a retried command from before the move with the first outcome', async () => {
     const harness = await Harness.started();
     const command = hit(note, { mutationId: harness.world.newMutationId('ap') });
     const first = await harness.write('ap', command);
@@ -213,7 +213,7 @@ describe('moving a type to strong', () => {
     expect(await harness.hits('us')).toBe(1);
   });
 
-  it('is refused for bounded counters and unknown types, and changes nothing in a dry run', async () => {
+  it('is rejected for bounded counters and unknown types, and changes nothing in a dry run', async () => {
     const harness = await Harness.started();
     expect(await harness.failure(harness.move('us', 'stock', 'strong'))).toBe('level_not_available');
     expect(await harness.failure(harness.move('us', 'atoll.membership', 'eventual'))).toBe('unknown_type');
@@ -256,7 +256,7 @@ describe('moving a type to eventual', () => {
       expect(await harness.localHits('ap', { type: 'payment', id: String(index) })).toBe(1);
   });
 
-  it('refuses local writes in a region that has not received the move', async () => {
+  it('rejects local writes in a region that has not received the move', async () => {
     const harness = await Harness.ledByUs();
     await harness.write('us', hit(payment));
     await harness.world.converged();
@@ -272,7 +272,7 @@ describe('moving a type to eventual', () => {
     expect(await harness.localHits('eu', payment)).toBe(3);
   });
 
-  it('answers a repeated command from before the move with the first outcome, and can be reversed', async () => {
+  it('answers a retried command from before the move with the first outcome, and can be reversed', async () => {
     const harness = await Harness.started();
     const command = hit(payment, { mutationId: harness.world.newMutationId('us') });
     const first = await harness.write('us', command);

@@ -1,5 +1,5 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { Declarations } from '../declarations/build-declarations.js';
+import type { Schemas } from '../schemas/build-schemas.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { History } from '../history/build-history.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -23,7 +23,7 @@ export function buildEscrow(
   {
     owned: { workQueue },
     memory: { cache, entities },
-    declarations: { protocolVersions },
+    schemas: { protocolVersions },
     history: { outdatedEntities },
     replication: { ackTracker, peerTracker, stable },
     antiEntropy: { antiEntropy, escrowKnowledge },
@@ -32,7 +32,7 @@ export function buildEscrow(
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
-    readonly declarations: Declarations;
+    readonly schemas: Schemas;
     readonly history: History;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;

@@ -25,7 +25,7 @@ export interface CommandDeciderParts {
 /** Pause before a command that waits for other regions is decided again. */
 const retryPauseMillis = 50;
 
-/** Decides commands in this process, which owns their shard, and obtains the escrow that they lack. */
+/** Decides commands in this process, which owns their shard, and obtains the escrow that they still need. */
 export class CommandDecider {
   private readonly events: EventLookups;
 
@@ -39,7 +39,7 @@ export class CommandDecider {
   /**
    * Decides a command once, and resolves after its commit.
    *
-   * @throws OperatingError why it was refused. `waitAfter` says whether to try again.
+   * @throws OperatingError why it was rejected. `waitAfter` says whether to try again.
    */
   async decide(shard: number, command: PreparedCommand, deadlineMillis: number): Promise<DecidedCommand> {
     const { workQueue, transfers, leasedWrites } = this.parts;
@@ -52,7 +52,7 @@ export class CommandDecider {
     return { ...committed, ...(await mapStorageErrors(() => this.readOutcome(shard, committed.dot))) };
   }
 
-  /** Waits until a refused command may succeed, for `leftMillis` at most. `undefined`: waiting does not help. */
+  /** Waits until a rejected command may succeed, for `leftMillis` at most. `undefined`: waiting does not help. */
   waitAfter(
     error: OperatingError,
     { shard, command }: { readonly shard: number; readonly command: PreparedCommand },
@@ -66,7 +66,7 @@ export class CommandDecider {
         return sleep(clock, Math.min(leftMillis, retryPauseMillis));
       case 'escrow_lapsed':
         return this.objectToRevocation(shard, command, clock.monotonicMillis() + leftMillis);
-      case 'insufficient_rights':
+      case 'insufficient_escrow':
         return this.obtainEscrow(error, shard, command, clock.monotonicMillis() + leftMillis);
       default:
         return undefined;
@@ -84,7 +84,7 @@ export class CommandDecider {
     await progress.next(Math.min(deadlineMillis - clock.monotonicMillis(), retryPauseMillis));
   }
 
-  /** @throws OperatingError insufficient_rights with what the other regions answered, if there is nothing to wait for */
+  /** @throws OperatingError insufficient_escrow with what the other regions answered, if there is nothing to wait for */
   private async obtainEscrow(
     error: OperatingError,
     shard: number,
@@ -97,11 +97,13 @@ export class CommandDecider {
     if (wanted === undefined) throw error;
     const { isExhausted, results } = await transfers.acquire(wanted, command.operations, deadlineMillis);
     if (!isExhausted && clock.monotonicMillis() < deadlineMillis) return;
-    const { fields, members } = error;
-    const regions = [...new Set([...(members.regions as readonly string[]), ...transfers.silentRegions()])];
+    const { fields, properties } = error;
+    const regions = [
+      ...new Set([...(properties.regions as readonly string[]), ...transfers.silentRegions()]),
+    ];
     throw new OperatingError(error.code, error.message + results, {
       fields,
-      members: { ...members, regions },
+      properties: { ...properties, regions },
     });
   }
 

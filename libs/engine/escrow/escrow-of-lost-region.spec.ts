@@ -56,20 +56,20 @@ async function revoke(world: MemoryWorld, successor: string, holder = 'eu'): Pro
   }
 }
 
-/** Sells single units in each region until it refuses. @returns how many were sold */
+/** Sells single units in each region until a sale is rejected. @returns how many were sold */
 async function sellOut(world: MemoryWorld, regions: readonly string[]): Promise<number> {
   let sold = 0;
   for (const region of regions) {
     try {
       for (; ; sold += 1) await change(world, region, { op: 'spend', by: 1 });
     } catch (error) {
-      expect(error).toMatchObject({ code: 'insufficient_rights' });
+      expect(error).toMatchObject({ code: 'insufficient_escrow' });
     }
   }
   return sold;
 }
 
-/** eu is cut off, and executes a command that no other region receives. @returns its mutation id */
+/** eu is partitioned, and executes a command that no other region receives. @returns its mutation id */
 async function executeAlone(
   world: MemoryWorld,
   operation: Operation,
@@ -82,7 +82,7 @@ async function executeAlone(
 }
 
 const hasJoined = (world: MemoryWorld): Promise<void> =>
-  world.clock.until(() => world.region('eu').refusal === undefined, 'eu has joined');
+  world.clock.until(() => world.region('eu').rejection === undefined, 'eu has joined');
 
 /** The Kafka cluster of eu still has the events of its destroyed database. */
 async function joinEmpty(world: MemoryWorld, others = ['us', 'ap']): Promise<void> {
@@ -123,7 +123,7 @@ describe.each(retries)(
     };
 
     it.each(Object.entries(returns))(
-      'INV-9: counts once if eu is not removed, and the first copy returns through %s',
+      'INV-9: counts once if eu is not removed, and the first attempt returns through %s',
       async (_way, comeBack) => {
         const world = await started();
         const isRevoked = await retryAndRevoke(world, () => Promise.resolve());
@@ -157,7 +157,7 @@ describe.each(retries)(
 );
 
 describe('the escrow of a lost region', () => {
-  it('is listed before the removal, and the refusal names the command that removes the region', async () => {
+  it('is listed before the removal, and the rejection names the command that removes the region', async () => {
     const world = await started();
     await executeAlone(world, sale);
     const us = world.region('us');
@@ -233,7 +233,7 @@ describe('the escrow of a lost region', () => {
     expect(isRevoked).toBe(false);
   });
 
-  it('INV-9: takes no sale of a removed region that was only cut off', async () => {
+  it('INV-9: takes no sale of a removed region that was only partitioned', async () => {
     const world = await started();
     await change(world, 'ap', sale, await executeAlone(world, sale));
     await removeIn(world, ['us', 'ap'], 'eu');

@@ -38,7 +38,7 @@ async function read(world: MemoryWorld, region: string): Promise<unknown> {
 /** The database of eu returns to an earlier state, and joins. */
 async function restore(world: MemoryWorld, restored = world.databases.get('eu')!.copy()): Promise<void> {
   await world.restore('eu', restored.withActor('eu~2', ['eu~1']));
-  await world.clock.until(() => world.region('eu').refusal === undefined, 'eu has joined');
+  await world.clock.until(() => world.region('eu').rejection === undefined, 'eu has joined');
 }
 
 test('a region with a restored database sells the units that it had, and settles its reservations', async () => {
@@ -56,7 +56,7 @@ test('a region with a restored database sells the units that it had, and settles
   const confirm = { op: 'confirm', reservation: formatDot(kept.dot, kept.shard) };
   await expect(change(world, confirm)).resolves.toMatchObject({ changed: true });
   await change(world, { op: 'spend', by: 4 });
-  await expect(change(world, { op: 'spend', by: 1 })).rejects.toMatchObject({ code: 'insufficient_rights' });
+  await expect(change(world, { op: 'spend', by: 1 })).rejects.toMatchObject({ code: 'insufficient_escrow' });
   await world.clock.advance(60_000);
   await world.converged();
   for (const region of regions) expect(await read(world, region)).toMatchObject({ value: 1 });

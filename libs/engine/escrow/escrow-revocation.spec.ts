@@ -74,8 +74,8 @@ describe('escrow with a lease', () => {
     const world = await started();
     world.links.isolate('us', ['eu', 'ap']);
     await world.clock.advance(leaseMillis + 500);
-    const refused = change(world, 'us', { op: 'spend', by: 1 }, 300);
-    await expect(refused).rejects.toMatchObject({ code: 'escrow_lapsed', retryable: true });
+    const rejected = change(world, 'us', { op: 'spend', by: 1 }, 300);
+    await expect(rejected).rejects.toMatchObject({ code: 'escrow_lapsed', retryable: true });
     expect(await read(world, 'us')).toMatchObject({ value: 50 });
   });
 
@@ -96,11 +96,11 @@ describe('escrow with a lease', () => {
     const again = change(world, 'us', { op: 'spend', by: 10, mutationId });
     await expect(again).rejects.toMatchObject({ code: 'escrow_revoked', retryable: false });
     await expect(change(world, 'us', { op: 'spend', by: 1 }, 500)).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
     });
   });
 
-  it('INV-9: does not acknowledge a retry in a region that has voted, and then receives the first copy', async () => {
+  it('INV-9: does not acknowledge a retry in a region that has voted, and then receives the first attempt', async () => {
     const world = await started();
     const sale = { op: 'spend', by: 10, mutationId: world.newMutationId('us') };
     world.links.isolate('us', ['eu', 'ap']);
@@ -122,7 +122,7 @@ describe('escrow with a lease', () => {
     await expect(change(world, 'ap', sale)).rejects.toMatchObject({ code: 'escrow_revoked' });
   });
 
-  it('acknowledges a retry in another region that has the first copy, while its holder is silent', async () => {
+  it('acknowledges a retry in another region that has the first attempt, while its holder is silent', async () => {
     const world = await started();
     const sale = { op: 'spend', by: 10, mutationId: world.newMutationId('us') };
     await change(world, 'us', sale);
@@ -142,14 +142,14 @@ describe('escrow with a lease', () => {
     await change(world, 'eu', { op: 'spend', by: 40 }, 10_000);
     expect(await read(world, 'eu')).toMatchObject({ value: 0 });
     const more = change(world, 'eu', { op: 'spend', by: 1 }, 6_000);
-    await expect(more).rejects.toMatchObject({ code: 'insufficient_rights' });
+    await expect(more).rejects.toMatchObject({ code: 'insufficient_escrow' });
   });
 
   it('is not revoked from a region that is in contact with another one', async () => {
     const world = await started();
     world.links.isolate('us', ['eu']);
     const short = change(world, 'eu', { op: 'spend', by: 50 }, 12_000);
-    await expect(short).rejects.toMatchObject({ code: 'insufficient_rights' });
+    await expect(short).rejects.toMatchObject({ code: 'insufficient_escrow' });
     expect(revocations(world)).toBe(0);
     await change(world, 'us', { op: 'spend', by: 50 });
   });
@@ -159,7 +159,7 @@ describe('escrow with a lease', () => {
     world.links.isolate('us', ['eu', 'ap']);
     await world.clock.advance(2 * leaseMillis + 500);
     const short = submit(world, 'eu', { op: 'spend', by: 50 }, 500);
-    await expect(world.run(short)).rejects.toMatchObject({ code: 'insufficient_rights' });
+    await expect(world.run(short)).rejects.toMatchObject({ code: 'insufficient_escrow' });
     world.links.reconnect('us', ['eu', 'ap']);
     await change(world, 'us', { op: 'spend', by: 50 }, 8_000);
     expect(revocations(world)).toBe(0);
@@ -259,8 +259,8 @@ describe('escrow moved by an operator', () => {
     await world.clock.advance(silenceMillisMax + 1_000);
     await removeIn(world, ['eu', 'ap'], 'us');
     world.links.isolate('ap', ['eu']);
-    const refused = await world.run(world.region('eu').revokeEscrow('us', true));
-    expect(refused.counters).toMatchObject([{ done: false }]);
+    const rejected = await world.run(world.region('eu').revokeEscrow('us', true));
+    expect(rejected.counters).toMatchObject([{ done: false }]);
     world.links.reconnect('ap', ['eu']);
     const run = await world.run(world.region('eu').revokeEscrow('us', true));
     expect(run.counters).toMatchObject([{ entity: counter, actor: 'us~1', spend: 50, done: true }]);

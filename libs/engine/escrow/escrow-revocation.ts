@@ -94,7 +94,7 @@ export class EscrowRevocation {
     const key = `${entityKey(target.entity)} ${region}`;
     const known = this.running.get(key);
     if (known || this.stopping) return known ?? Promise.resolve(false);
-    const accepted = this.parts.workQueue.stateOf(target.shard)?.actors.successions.get(region);
+    const accepted = this.parts.workQueue.stateOf(target.shard)?.actors.replacementRecords.get(region);
     const run = this.run({ ...target, holder: accepted?.actor ?? target.holder }).finally(() => {
       this.running.delete(key);
       this.context.progress.notify();

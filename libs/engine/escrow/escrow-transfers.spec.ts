@@ -165,7 +165,7 @@ describe('escrow of a bounded counter', () => {
     world.links.isolate('us', ['eu', 'ap']);
     const began = world.clock.monotonicMillis();
     await expect(change(world, 'us', { op: 'spend', by: 1 }, 700)).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
       message: expect.stringContaining('eu 5') as unknown,
     });
     const took = world.clock.monotonicMillis() - began;
@@ -175,7 +175,7 @@ describe('escrow of a bounded counter', () => {
     await world.clock.advance(120_000);
     await change(world, 'eu', { op: 'spend', by: 5 });
     await expect(change(world, 'ap', { op: 'spend', by: 1 }, 300)).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
     });
   });
 
@@ -186,7 +186,7 @@ describe('escrow of a bounded counter', () => {
     world.links.isolate('us', ['eu', 'ap']);
     await world.clock.advance(600_000);
     await expect(change(world, 'eu', { op: 'spend', by: 1 }, 500)).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
     });
     await change(world, 'us', { op: 'spend', by: 8 }, 50);
     expect(await read(world, 'us')).toEqual({ value: 0, escrowHere: 0 });
@@ -197,7 +197,7 @@ describe('escrow of a bounded counter', () => {
     await change(world, 'eu', { op: 'increment', by: 1 });
     const began = world.clock.monotonicMillis();
     await expect(change(world, 'eu', { op: 'spend', by: 2 })).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(200);
   });
@@ -206,34 +206,34 @@ describe('escrow of a bounded counter', () => {
     const world = await started();
     await change(world, 'eu', { op: 'increment', by: 5 });
     await world.converged();
-    const refusal = async (by: number): Promise<readonly [number, unknown]> => {
+    const rejection = async (by: number): Promise<readonly [number, unknown]> => {
       const began = world.clock.monotonicMillis();
       const error = await change(world, 'us', { op: 'spend', by }).catch((thrown: unknown) => thrown);
       return [world.clock.monotonicMillis() - began, error];
     };
     const insufficient = {
-      code: 'insufficient_rights',
-      members: { availableEverywhere: 5, regions: ['eu'] },
+      code: 'insufficient_escrow',
+      properties: { availableEverywhere: 5, regions: ['eu'] },
     };
-    const [missing, tooMany] = await refusal(6);
+    const [missing, tooMany] = await rejection(6);
     expect(tooMany).toMatchObject(insufficient);
     expect(missing).toBeLessThan(200);
     world.links.isolate('us', ['eu', 'ap']);
     await world.clock.advance(5_000);
-    const [cutOff, outOfReach] = await refusal(1);
+    const [partitioned, outOfReach] = await rejection(1);
     // ap may have got some in the meantime.
-    expect(outOfReach).toMatchObject({ ...insufficient, members: { regions: ['eu', 'ap'] } });
-    expect(cutOff).toBeLessThan(200);
+    expect(outOfReach).toMatchObject({ ...insufficient, properties: { regions: ['eu', 'ap'] } });
+    expect(partitioned).toBeLessThan(200);
   });
 
-  it('is transferred once if the request is repeated after a lost response', async () => {
+  it('is transferred once if the request is retried after a lost response', async () => {
     const world = await started(['eu', 'us']);
     await change(world, 'eu', { op: 'increment', by: 9 });
     await world.converged();
     // us receives the request, but eu receives neither the response nor the event.
     world.links.cut('eu', 'us');
     await expect(change(world, 'us', { op: 'spend', by: 3 }, 8_000)).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
       message: expect.stringMatching(
         /regions: eu 9\. Responses to requests for escrow: eu no response\.$/,
       ) as unknown,
@@ -255,7 +255,7 @@ describe('escrow of a bounded counter', () => {
     await change(world, 'eu', { op: 'increment', by: 5, mutationId: born });
     expect(await read(world, 'eu')).toEqual({ value: 5, escrowHere: 0 });
     await expect(change(world, 'eu', { op: 'spend', by: 1 }, 300)).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
     });
     await change(world, 'us', { op: 'increment', by: 5, mutationId: born });
     await change(world, 'us', { op: 'spend', by: 5 }, 100);
@@ -284,7 +284,7 @@ describe('escrow of a bounded counter', () => {
     await world.converged();
     await use('us', 6);
     await world.converged();
-    await expect(use('ap', 1, 600)).rejects.toMatchObject({ code: 'insufficient_rights' });
+    await expect(use('ap', 1, 600)).rejects.toMatchObject({ code: 'insufficient_escrow' });
   });
 
   it('ends with a delete, and starts again once every region has received it', async () => {

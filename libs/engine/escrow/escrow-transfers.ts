@@ -29,7 +29,7 @@ import type { OwnCommands } from '../runtime/own-commands.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { ProtocolVersions } from '../declarations/protocol-versions.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface EscrowTransfersParts {
   readonly cache: EntityCache;
@@ -111,7 +111,7 @@ export class EscrowTransfers {
     return this.fieldsOf(entity).length > 0;
   }
 
-  /** The escrow that a refused command lacks; `undefined` if a transfer cannot help. */
+  /** The escrow that a rejected command still needs; `undefined` if a transfer cannot help. */
   missingEscrow(
     shard: number,
     { entity, operations }: Command,
@@ -251,11 +251,11 @@ export class EscrowTransfers {
   }
 
   /**
-   * Refuses to grant escrow that commands of this region wait for. If both regions need it, the one with the lower name
+   * Does not grant escrow that commands of this region wait for. If both regions need it, the one with the lower name
    * gets it, so that it is not transferred back and forth. A database that was removed or replaced gets none: no other
    * region would store its sales.
    *
-   * @throws OperatingError insufficient_rights
+   * @throws OperatingError insufficient_escrow
    */
   checkGrant(shard: number, { entity, operations }: Command): void {
     if (this.fieldsOf(entity).length === 0) return;
@@ -263,12 +263,12 @@ export class EscrowTransfers {
       if (op !== 'grant') continue;
       const actors = this.parts.workQueue.stateOf(shard)?.actors;
       if (actors && isReplaced(actors, String(to)))
-        throw new OperatingError('insufficient_rights', 'the database that asks was removed or replaced');
+        throw new OperatingError('insufficient_escrow', 'the database that asks was removed or replaced');
       if (regionOf(String(to)) < this.context.identity.region) continue;
       const side = of === 'increment' ? 'increment' : 'spend';
       const shortage = this.shortages.get(wantedKey({ entity, shard, field, side }));
       if (shortage !== undefined && shortage.needs.size > 0)
-        throw new OperatingError('insufficient_rights', 'commands of this region need the escrow themselves');
+        throw new OperatingError('insufficient_escrow', 'commands of this region need the escrow themselves');
     }
   }
 
@@ -276,7 +276,7 @@ export class EscrowTransfers {
    * Transfers escrow to a region that requests it. The mutation id of the request names the transfer: the same request
    * again moves nothing twice.
    *
-   * @throws OperatingError if the outcome is unknown; a refusal is in the response
+   * @throws OperatingError if the outcome is unknown; a rejection is in the response
    */
   async grant({ entity, field, side, to, need, want, mutationId }: EscrowRequest): Promise<EscrowResponse> {
     this.parts.protocolVersions.checkCompatible(regionOf(to));
@@ -292,7 +292,7 @@ export class EscrowTransfers {
     } catch (error) {
       const isFinal = error instanceof OperatingError && !error.retryable;
       if (!isFinal) throw error;
-      return { kind: 'refused', reason: error.code };
+      return { kind: 'rejected', reason: error.code };
     }
   }
 
@@ -457,7 +457,7 @@ export class EscrowTransfers {
       shortage.unanswered.delete(region);
       shortage.results.set(region, response.kind);
       telemetry.count('escrow_requests_total', { from: region, result: response.kind });
-      if (response.kind === 'refused') return;
+      if (response.kind === 'rejected') return;
       this.parts.antiEntropy.fetchEvent(shard, response.dot);
       if (escrowLeaseMillis(this.context.userTypes.get(entity.type)) !== undefined)
         this.parts.escrowKnowledge.noteFirm(shard, response.dot);

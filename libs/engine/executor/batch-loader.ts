@@ -27,7 +27,7 @@ import { isRevocable } from '../shard/escrow-fields.js';
 import { eventsOf, middleOf, type Work } from './work-items.js';
 import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
 import { typeNamed } from '../shard/committed-entities.js';
-import { decodeStoredState, storedBase } from '../shard/decode-stored-state.js';
+import { decodeStoredState, storedBaseSnapshot } from '../shard/decode-stored-state.js';
 import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import { memoryOfEvent } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -59,7 +59,7 @@ export interface TypeLearning {
   learnFromEvent(event: Event): Promise<void>;
 }
 
-/** What this process knows of the whole system, and decisions depend on. */
+/** What this process knows of the whole deployment, and decisions depend on. */
 export interface RegionKnowledge {
   readonly hasPolicyMismatch: BatchContext['hasPolicyMismatch'];
   readonly arePoliciesCompared: BatchContext['arePoliciesCompared'];
@@ -168,7 +168,7 @@ export class BatchLoader {
       causalVectorOf: causal,
       actorOf: (region) => {
         const known = knowledge.actorOf(region);
-        return known && (shard.actors.successions.get(region)?.actor ?? known);
+        return known && (shard.actors.replacementRecords.get(region)?.actor ?? known);
       },
       isRemoved: (region) => isRevocable(shard.actors, region) && hasAppliedAllOf(shard, region),
       allRegions: this.context.allRegions,
@@ -217,15 +217,15 @@ export class BatchLoader {
       data.addCheckpoint(key, await this.parts.checkpoints.latest(need.entity));
       return;
     }
-    if (need.kind === 'base') {
-      const base = await storedBase(
+    if (need.kind === 'base-snapshot') {
+      const baseSnapshot = await storedBaseSnapshot(
         this.context.log,
         need.entity,
         typeNamed(need.entity.type, this.context.types),
       );
-      return base.state.isOutdated
+      return baseSnapshot.state.isOutdated
         ? data.markUnreadable(key, entityQuarantined(need.entity))
-        : data.addBase(key, base);
+        : data.addBaseSnapshot(key, baseSnapshot);
     }
     if (need.kind === 'lost') return this.markDamaged(data, key);
     const cached = data.entity(key);
@@ -352,7 +352,7 @@ export class BatchLoader {
     data.markUnreadable(key, reportGap(this.context.telemetry, new EventsMissing(`events of ${key}`)));
   }
 
-  /** @returns none if the log lacks the first one */
+  /** @returns none if the log is missing the first one */
   private async loadEvents(
     shard: ShardState,
     data: BatchData,

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { dotKey, formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { CommitRefused, type ShardCommit } from '../ports/event-log.js';
+import { CommitRejected, type ShardCommit } from '../ports/event-log.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const shards = 16;
@@ -112,7 +112,7 @@ describe('causal events of one session that arrive after a partition', () => {
     expect(partition.applied).toEqual([120]);
   });
 
-  it('do not hold back others if the database refuses one of them', async () => {
+  it('do not hold back others if the database rejects one of them', async () => {
     const partition = await Partition.began();
     const { world } = partition;
     const ids = Array.from({ length: 200 }, (_, index) => `e${index}`);
@@ -124,7 +124,7 @@ describe('causal events of one session that arrive after a partition', () => {
     await partition.write(20, (index) => second[index] ?? '');
     partition.end((parts) => {
       if (parts.some(({ entities }) => entities.some(({ entity }) => entity.id === first[7])))
-        throw new CommitRefused('the state of one entity is refused');
+        throw new CommitRejected('the state of one entity is rejected');
     });
     await world.clock.advance(10_000);
     expect(partition.applied).toEqual([7, 20]);

@@ -21,7 +21,7 @@ const write = (world: MemoryWorld, region: string): Promise<unknown> =>
   world.run(world.region(region).submit(world.incrementCommand('likes', 'a', 1), wait));
 
 describe('a region with a wrong wall clock', () => {
-  it('refuses writes until the clock is right again', async () => {
+  it('rejects writes until the clock is correct again', async () => {
     const world = await acquainted();
     for (const skew of [hour, -hour]) {
       world.setSkew('eu', skew);

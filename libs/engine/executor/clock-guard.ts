@@ -16,9 +16,9 @@ import { clockProblems, postgresClock } from './clock-problems.js';
 const sampleMillisMax = 10_000;
 
 /**
- * Refuses timestamps from a wrong wall clock (PROTOCOL §10). It compares this clock with those of Postgres and of the other
+ * Rejects timestamps from a wrong wall clock (PROTOCOL §10). It compares this clock with those of Postgres and of the other
  * regions, all relative to the monotonic clock. So it notices at the next timestamp that the wall clock was set, and also that
- * it is right again.
+ * it is correct again.
  */
 export class ClockGuard {
   private readonly samples = new Map<string, ClockSample>();

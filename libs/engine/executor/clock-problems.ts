@@ -27,7 +27,7 @@ export function clockProblems(
 ): readonly DeploymentProblem[] {
   const subject = 'clock';
   if (!check.isTrusted) {
-    const problem = `the clock of this machine is ${check.disagreements.map(describe).sort().join(' and ')}, so writes are refused`;
+    const problem = `the clock of this machine is ${check.disagreements.map(describe).sort().join(' and ')}, so writes are rejected`;
     return [{ subject, severity: 'error', problem, remedy: 'start its time service, such as chrony' }];
   }
   return checkClock(samples, own, boundMillis * warningShare).disagreements.map((disagreement) => ({

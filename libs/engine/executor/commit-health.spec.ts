@@ -32,7 +32,7 @@ describe('a region whose database stores nothing', () => {
     ]);
   });
 
-  it('refuses commands at once after a while, and reads still work', async () => {
+  it('rejects commands at once after a while, and reads still work', async () => {
     const world = await started();
     await like(world, 'eu');
     world.fullDisks.add('eu');

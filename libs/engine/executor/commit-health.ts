@@ -3,9 +3,9 @@ import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
-/** A failed commit is repeated after 50 ms. Only a longer failure makes the process not ready. */
+/** A failed commit is retried after 50 ms. Only a longer failure makes the process not ready. */
 const briefMillis = 1_000;
-/** A restart of Postgres takes less. Until then commands wait, and afterwards they are refused at once. */
+/** A restart of Postgres takes less. Until then commands wait, and afterwards they are rejected at once. */
 const restartMillis = 5_000;
 const checkMillis = 1_000;
 const logMillis = 60_000;
@@ -55,7 +55,7 @@ export class CommitHealth {
     }
   }
 
-  /** A batch that began at this time could not be prepared or stored. It is repeated. */
+  /** A batch that began at this time could not be prepared or stored. It is retried. */
   failed(error: Error, beganMillis: number): void {
     const { telemetry } = this.context;
     const now = this.now;
@@ -76,7 +76,7 @@ export class CommitHealth {
   }
 
   /** Why a command should not even wait. */
-  get refusal(): OperatingError | undefined {
+  get rejection(): OperatingError | undefined {
     return this.problemFor(restartMillis);
   }
 

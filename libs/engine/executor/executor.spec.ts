@@ -3,7 +3,7 @@ import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
 import {
-  CommitRefused,
+  CommitRejected,
   CommitTimedOut,
   CommitUnknown,
   LogUnavailable,
@@ -13,18 +13,18 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 const wait = { maxWaitMillis: 2_000 };
 
 describe('a command', () => {
-  it('is refused when its mutation id is older than the retention of mutation records', async () => {
+  it('is rejected when its mutation id is older than the retention of mutation records', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const old = 'eu.00000000-0001-7000-8000-000000000001';
-    const refused = world.run(
+    const rejected = world.run(
       world.region('eu').submit({ ...world.incrementCommand('likes', 'a', 1), mutationId: old }, wait),
     );
-    await expect(refused).rejects.toMatchObject({ code: 'mutation_expired' });
+    await expect(rejected).rejects.toMatchObject({ code: 'mutation_expired' });
     const read = await world.run(world.region('eu').read({ type: 'likes', id: 'a' }, wait));
     expect(read.value).toBeUndefined();
   });
 
-  it('is refused when the record of its mutation id is deleted while it is queued', async () => {
+  it('is rejected when the record of its mutation id is deleted while it is queued', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const { mutationRetentionMillis, mutationLogCleanMillis } = timingDefault;
     const born = world.clock.wallMillis() - mutationRetentionMillis + mutationLogCleanMillis / 2;
@@ -38,14 +38,14 @@ describe('a command', () => {
         { ...world.incrementCommand('likes', 'a', 1), mutationId },
         { maxWaitMillis: 4 * mutationLogCleanMillis },
       );
-    const refused = expect(submitted).rejects.toMatchObject({ code: 'mutation_expired' });
+    const rejected = expect(submitted).rejects.toMatchObject({ code: 'mutation_expired' });
     await world.clock.advance(2 * mutationLogCleanMillis);
     release();
     await world.clock.advance(mutationLogCleanMillis);
-    await refused;
+    await rejected;
   });
 
-  it('creates one event when two copies of it are in one batch', async () => {
+  it('creates one event when two attempts of it are in one batch', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const command = { ...world.incrementCommand('likes', 'a', 1), mutationId: world.newMutationId('eu') };
     const eu = world.region('eu');
@@ -61,7 +61,7 @@ describe('a command', () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 1 });
     await world.clock.advance(1_000);
     world.databases.get('eu')!.commit = () => {
-      throw new CommitRefused('the row is refused');
+      throw new CommitRejected('the row is rejected');
     };
     const write = world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
     await expect(write).rejects.toThrow();
@@ -100,10 +100,10 @@ describe('a command', () => {
     await expect(write()).rejects.toThrow('it is not known whether the command was stored');
   });
 
-  it('fails alone when the database refuses it', async () => {
+  it('fails alone when the database rejects it', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
-    // One mutation id for two entities in one batch: only the unique key of the database refuses it.
+    // One mutation id for two entities in one batch: only the unique key of the database rejects it.
     const ids = Array.from({ length: 40 }, (_, index) => `e${index}`);
     const [one = '', ...others] = ids.filter((id) => world.shardOf('likes', id) === 0);
     const other = ids.find((id) => world.shardOf('likes', id) === 2) ?? '';
@@ -115,25 +115,25 @@ describe('a command', () => {
         ...others.map((id) => eu.submit(world.incrementCommand('likes', id, 1), wait)),
       ]),
     );
-    const refused = outcomes.filter((outcome) => outcome.status === 'rejected');
-    expect(refused.map(({ reason }) => (reason as { code: string }).code)).toEqual(['mutation_reused']);
+    const rejected = outcomes.filter((outcome) => outcome.status === 'rejected');
+    expect(rejected.map(({ reason }) => (reason as { code: string }).code)).toEqual(['mutation_reused']);
     expect(world.count('batches_split_total')).toBeGreaterThan(0);
   });
 
-  it('is refused if it has an id of a conflict, a note or a caller whose event no region could read', async () => {
+  it('is rejected if it has an id of a conflict, a note or a caller whose event no region could read', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const long = 'x'.repeat(600);
     for (const part of [{ note: long }, { caller: long }, { resolves: [long] }, { trace: long }]) {
       const command = { ...world.incrementCommand('likes', 'a', 1), ...part };
-      const refused = world.run(world.region('eu').submit(command, wait));
-      await expect(refused).rejects.toMatchObject({ code: 'invalid_value' });
+      const rejected = world.run(world.region('eu').submit(command, wait));
+      await expect(rejected).rejects.toMatchObject({ code: 'invalid_value' });
     }
     await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
     await world.converged();
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(1);
   });
 
-  it('is refused when If-Match names another version', async () => {
+  it('is rejected when If-Match names another version', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
     const { seen } = await world.run(eu.submit(world.incrementCommand('likes', 'a', 1), wait));
@@ -142,16 +142,16 @@ describe('a command', () => {
     await expect(stale).rejects.toMatchObject({ code: 'precondition_failed' });
   });
 
-  it('is refused with the path of the operation that a policy rejects', async () => {
+  it('is rejected with the path of the operation that a policy rejects', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const operations = [
       { field: 'count', op: 'increment', by: 1 },
       { field: 'count', op: 'increment', by: 0.5 },
     ];
-    const refused = world.run(
+    const rejected = world.run(
       world.region('eu').submit({ entity: { type: 'likes', id: 'a' }, kind: 'update', operations }, wait),
     );
-    await expect(refused).rejects.toMatchObject({ fields: [{ path: '/operations/1/by' }] });
+    await expect(rejected).rejects.toMatchObject({ fields: [{ path: '/operations/1/by' }] });
   });
 
   it('waits for the events that its session has seen, and fails if they do not arrive', async () => {
@@ -172,7 +172,7 @@ describe('a command', () => {
     await expect(late).rejects.toMatchObject({ code: 'not_caught_up', retryable: true });
   });
 
-  it('is refused when its session token was modified', async () => {
+  it('is rejected when its session token was modified', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
     const { session } = await world.run(eu.submit(world.incrementCommand('likes', 'a', 1), wait));
@@ -186,7 +186,7 @@ describe('a command', () => {
   });
 });
 
-it('stores the events of a stream in order when a refused batch is split and its first half fails', async () => {
+it('stores the events of a stream in order when a rejected batch is split and its first half fails', async () => {
   const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 1 });
   const write = (): Promise<unknown> =>
     world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 5_000 }));
@@ -196,7 +196,7 @@ it('stores the events of a stream in order when a refused batch is split and its
   const release = world.pauseDeliveries('eu');
   for (let more = 0; more < 4; more += 1) await write();
   const commit = database.commit.bind(database);
-  const faults = [new CommitRefused('one row is refused'), new LogUnavailable('the database restarts')];
+  const faults = [new CommitRejected('one row is rejected'), new LogUnavailable('the database restarts')];
   let hasBegun = false;
   database.commit = (parts) => {
     hasBegun ||= parts.some(({ events }) => events.length > 1);
@@ -245,14 +245,14 @@ describe('a commit that reaches the time limit of the database', () => {
     expect(world.count('batches_split_total')).toBeGreaterThan(0);
   });
 
-  it('is repeated if it has a single command, until the deadline of the command', async () => {
+  it('is retried if it has a single command, until the deadline of the command', async () => {
     const world = await started((written) => written.includes('slow'));
     const other = ids.find((id) => world.shardOf('likes', id) !== world.shardOf('likes', 'slow'))!;
     const outcomes = await world.run(Promise.allSettled(['slow', other].map((id) => like(world, 'eu', id))));
     expect(outcomes).toMatchObject([{ reason: { code: 'deadline_exceeded' } }, { status: 'fulfilled' }]);
   });
 
-  it('is repeated if it has a single event, whose stream does not stop', async () => {
+  it('is retried if it has a single event, whose stream does not stop', async () => {
     let isSlow = true;
     const world = await started(() => isSlow);
     await world.run(like(world, 'us', 'a'));
@@ -284,7 +284,7 @@ describe('a bug in a merge policy', () => {
   const started = (): Promise<MemoryWorld> =>
     MemoryWorld.started({ regions: ['eu', 'us'], types: new Map([['likes', likes]]) });
 
-  it('refuses the command that it concerns, and no other one of the batch', async () => {
+  it('rejects the command that it concerns, and no other one of the batch', async () => {
     const world = await started();
     const eu = world.region('eu');
     const commands = [1, 13, 2].map((by) => eu.submit(world.incrementCommand('likes', 'a', by), wait));
@@ -306,7 +306,7 @@ describe('a bug in a merge policy', () => {
     await world.clock.until(() => world.count('unexpected_errors_total') > 0, 'eu has received the event');
     isBroken = false;
     const { stoppedStreams } = await world.region('eu').localStatus();
-    expect(stoppedStreams).toMatchObject([{ shard: world.shardOf('likes', 'a'), reason: 'refused' }]);
+    expect(stoppedStreams).toMatchObject([{ shard: world.shardOf('likes', 'a'), reason: 'rejected' }]);
     const other = ['b', 'c', 'd', 'e', 'f'].find(
       (id) => world.shardOf('likes', id) !== world.shardOf('likes', 'a'),
     )!;

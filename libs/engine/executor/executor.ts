@@ -6,7 +6,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import { sleep } from '../ports/clock.js';
 import {
-  CommitRefused,
+  CommitRejected,
   CommitTimedOut,
   CommitUnknown,
   type EventLog,
@@ -68,7 +68,7 @@ export class Executor {
     for (const worker of this.parts.workQueue.workers) this.running.push(this.runWorker(worker));
   }
 
-  /** Completes the batches in progress and refuses the items that are still queued. */
+  /** Completes the batches in progress and rejects the items that are still queued. */
   async stop(): Promise<void> {
     this.stopping = true;
     this.parts.workQueue.close();
@@ -140,7 +140,7 @@ export class Executor {
         return hasDependents ? this.runBatch(work, false) : this.splitSlow(work);
       if (error instanceof CommitUnknown && sent) return this.resolveUnknown(sent);
       if (
-        error instanceof CommitRefused ||
+        error instanceof CommitRejected ||
         error instanceof OperatingError ||
         error instanceof DecisionFailed
       )
@@ -181,8 +181,8 @@ export class Executor {
   /** Changes the state of all shards before anyone is notified: no client sees an effect without its cause. */
   private applyCommitted(decided: readonly DecidedShard[]): void {
     this.observeTransaction(decided);
-    const notices = decided.map((one) => this.changeState(one));
-    for (const notify of notices) notify?.();
+    const callbacks = decided.map((one) => this.changeState(one));
+    for (const notify of callbacks) notify?.();
     for (const { decision } of decided) {
       for (const entity of decision.postponed) this.parts.checkpoints.prepareRebuild(decision.shard, entity);
       for (const [command, outcome] of decision.decisions) answer(command, outcome);
@@ -333,7 +333,7 @@ export class Executor {
   }
 
   /**
-   * Finds the item that the database refuses, whose entity cannot be decoded, or that causes an unexpected error, by halves.
+   * Finds the item that the database rejects, whose entity cannot be decoded, or that causes an unexpected error, by halves.
    * Commits the others.
    */
   private async bisect(work: readonly ShardWork[], error: Error): Promise<readonly ShardWork[]> {
@@ -342,13 +342,13 @@ export class Executor {
     const item = first?.items[0];
     if (work.length > 1 || first?.items.length !== 1 || !item)
       return this.runParts(work, ({ length }) => length >> 1);
-    this.refuse(first.queues, item, error);
+    this.rejectWork(first.queues, item, error);
     return [];
   }
 
   /**
-   * Commits a batch in parts that took too long as a whole. A single item is repeated later, and is not refused: a lock or a
-   * stalled disk causes the same error, and a refused event would stop its stream.
+   * Commits a batch in parts that took too long as a whole. A single item is retried later, and is not rejected: a lock or a
+   * stalled disk causes the same error, and a rejected event would stop its stream.
    */
   private async splitSlow(work: readonly ShardWork[]): Promise<readonly ShardWork[]> {
     if (work.length === 1 && work[0]?.items.length === 1) return work;
@@ -382,12 +382,12 @@ export class Executor {
       : this.runBatch([{ queues, items: second }], false);
   }
 
-  private refuse(queues: ShardQueues, item: Work, error: Error): void {
+  private rejectWork(queues: ShardQueues, item: Work, error: Error): void {
     const { telemetry } = this.context;
     if (error instanceof DecisionFailed) {
       telemetry.count('unexpected_errors_total', { during: item.kind });
-      telemetry.log('error', 'an unexpected error: one item of a batch is refused', { error: error.cause });
-    } else telemetry.log('error', 'the database refuses one item of a batch', { reason: error.message });
+      telemetry.log('error', 'an unexpected error: one item of a batch is rejected', { error: error.cause });
+    } else telemetry.log('error', 'the database rejects one item of a batch', { reason: error.message });
     if (item.kind === 'command' || item.kind === 'task')
       item.reject(
         error instanceof OperatingError
@@ -396,7 +396,7 @@ export class Executor {
       );
     else if (item.kind === 'event') {
       const { dot } = item.stored.event;
-      queues.state.stoppedStreams.set(dot.actor, { dot, reason: 'refused' });
+      queues.state.stoppedStreams.set(dot.actor, { dot, reason: 'rejected' });
     }
   }
 
@@ -433,7 +433,7 @@ async function deciding<T>(work: Promise<T>): Promise<T> {
 }
 
 function answer(work: CommandWork, decision: CommandDecision): void {
-  if (decision.kind === 'refused') return work.reject(decision.error);
+  if (decision.kind === 'rejected') return work.reject(decision.error);
   const { dependencies } = decision;
   const kept = { ...(dependencies && { dependencies }), ...(decision.hasUnread && { hasUnread: true }) };
   if (decision.kind === 'replayed')

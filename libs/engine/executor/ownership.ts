@@ -130,7 +130,7 @@ export class Ownership {
         this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
       if (this.onLeft && (await this.releaseToOthers())) return;
       await this.renew();
-      // The state of a shard that this process owns is in its memory. That of any other shard may lack commits.
+      // The state of a shard that this process owns is in its memory. That of any other shard may be missing commits.
       const hasFree = await this.rebalance(counted.isServerChecked);
       if (!counted.isServerChecked) this.parts.onDatabaseChange(hasFree ? 'uncertain' : 'restarted');
     } catch (error) {
@@ -232,7 +232,7 @@ export class Ownership {
   private noteAddresses(live: readonly ProcessRow[]): void {
     const { clock, telemetry } = this.context;
     const { id, address } = this.process;
-    this.parts.owners.siblings = [...new Set(live.map((one) => one.address))].filter(
+    this.parts.owners.peerProcesses = [...new Set(live.map((one) => one.address))].filter(
       (one) => one !== address,
     );
     // A process that was killed before the start of this one may have had its address.
@@ -283,6 +283,6 @@ function sharedAddress(address: string): DeploymentProblem {
     subject: 'processes',
     severity: 'error',
     problem: `Two processes of the region have the address ${address}, so commands do not reach the owner of their shard`,
-    remedy: 'Set ATOLL_ADVERTISE to the address of each process itself, not to that of a balancer',
+    remedy: 'Set ATOLL_ADVERTISE to the address of each process itself, not to that of a load balancer',
   };
 }

@@ -5,7 +5,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 
-/** A field of an applied event is unknown after a custom policy that this release lacks has replaced its policy. */
+/** A field of an applied event is unknown after a custom policy, which this release does not have, has replaced its policy. */
 export function hasUnreadable(
   type: EntityType | undefined,
   applied: readonly Event[],
@@ -19,7 +19,7 @@ export function hasUnreadable(
 }
 
 /**
- * Refuses to rebuild an entity from applied events that this release cannot read: their effect would be lost.
+ * Prevents the rebuild of an entity from applied events that this release cannot read: their effect would be lost.
  *
  * @throws OperatingError entity_quarantined
  */
@@ -32,9 +32,9 @@ export function checkReadable(
   if (hasUnreadable(type, applied, present)) throw unreadable(entity);
 }
 
-/** The same for the events in a base. @throws OperatingError entity_quarantined */
-export function checkReadableBase(entity: EntityRef, base: Checkpoint): void {
-  if (base.state.isOutdated) throw unreadable(entity);
+/** The same for the events in a base snapshot. @throws OperatingError entity_quarantined */
+export function checkReadableBaseSnapshot(entity: EntityRef, baseSnapshot: Checkpoint): void {
+  if (baseSnapshot.state.isOutdated) throw unreadable(entity);
 }
 
 function unreadable({ type, id }: EntityRef): OperatingError {

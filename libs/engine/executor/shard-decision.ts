@@ -7,10 +7,10 @@ import type { BatchLoader } from './batch-loader.js';
 import type { ShardWork } from './take-batch.js';
 import type { CommandWork, TaskWork } from './work-items.js';
 
-/** After so many histories of one type, the decision probably lacks most of them, and would be repeated for each one. */
+/** After so many histories of one type, the decision is probably missing most of them, and would be repeated for each one. */
 const singleLoadsMax = 8;
 
-/** The decision of a batch about one shard. When a step lacks data, it is loaded, and all steps are repeated. */
+/** The decision of a batch about one shard. When a step is missing data, it is loaded, and all steps are repeated. */
 export class ShardDecision {
   readonly decisions = new Map<CommandWork, CommandDecision>();
   readonly results = new Map<TaskWork, unknown>();

@@ -16,7 +16,7 @@ export class ShardOwners {
   /** Whether the last start of Postgres was checked at the last renewal (PROTOCOL §9). */
   isServerChecked = false;
   /** Addresses of the other live processes of the region. */
-  siblings: readonly string[] = [];
+  peerProcesses: readonly string[] = [];
   /** See `RegionService.routes`. */
   routes: readonly ProcessRoute[] = [];
   private live: readonly ProcessRow[] = [];

@@ -1,7 +1,7 @@
 import type { Limits } from '../ports/limits.js';
 import {
   bytesOf,
-  lacksProof,
+  hasNoProof,
   type CommandWork,
   type EventWork,
   type Fifo,
@@ -123,7 +123,7 @@ function takeEvents(all: readonly PartialWork[], progress: Progress, rules: Batc
       do {
         event = rules.nextEvent(one.queues);
         if (event) add(one, event, progress);
-      } while (lacksProof(event));
+      } while (hasNoProof(event));
       if (!hasRoom(progress)) return;
     }
 }

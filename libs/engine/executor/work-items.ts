@@ -84,8 +84,8 @@ const leavesOutcomeOpen: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 /**
- * The error of a command whose last attempt was refused after an earlier one got no answer. The earlier attempt may still be
- * in progress, and succeed when the escrow or the events arrive that the last one lacked.
+ * The error of a command whose last attempt was rejected after an earlier one got no answer. The earlier attempt may still be
+ * in progress, and succeed when the escrow or the events arrive that the last one needed.
  */
 export function mayBeStored(last: OperatingError): OperatingError {
   if (leavesOutcomeOpen.has(last.code)) return last;
@@ -135,7 +135,7 @@ export function bytesOf(work: Work): number {
 }
 
 /** Whether it is a received event that is not the last one of its record or range. */
-export function lacksProof(work: Work | undefined): boolean {
+export function hasNoProof(work: Work | undefined): boolean {
   if (work?.kind !== 'event' || work.stored.proof) return false;
   return work.rest?.some(({ proof }) => proof) !== true;
 }
@@ -143,8 +143,8 @@ export function lacksProof(work: Work | undefined): boolean {
 /** Where the items can be split in two, near their middle, without splitting a received record; `undefined` if nowhere. */
 export function middleOf(items: readonly Work[]): number | undefined {
   for (let at = Math.max(1, items.length >> 1); at < items.length; at += 1)
-    if (!lacksProof(items[at - 1])) return at;
-  for (let at = items.length >> 1; at > 0; at -= 1) if (!lacksProof(items[at - 1])) return at;
+    if (!hasNoProof(items[at - 1])) return at;
+  for (let at = items.length >> 1; at > 0; at -= 1) if (!hasNoProof(items[at - 1])) return at;
   return undefined;
 }
 

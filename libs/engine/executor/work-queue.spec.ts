@@ -81,7 +81,7 @@ it('fills batches with a backlog only while no client writes', async () => {
 });
 
 describe('limits', () => {
-  it('refuses a command with a retryable error when the queue is full', async () => {
+  it('rejects a command with a retryable error when the queue is full', async () => {
     const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMax: 1 }, new ManualClock());
     workQueue.acquired(createShardState(0, image));
     void workQueue.submit(0, command('a'), 1_000);
@@ -91,7 +91,7 @@ describe('limits', () => {
     });
   });
 
-  it('refuses a command when the queued ones have too many bytes', async () => {
+  it('rejects a command when the queued ones have too many bytes', async () => {
     const workQueue = new WorkQueue(
       { ...limitsDefault, commandQueueBytesMax: command('a').bytes },
       new ManualClock(),
@@ -139,21 +139,21 @@ describe('limits', () => {
     expect(workQueue.hasRoom()).toBe(true);
   });
 
-  it('refuses a command that would wait much longer than a second, once the queue is congested', async () => {
+  it('rejects a command that would wait much longer than a second, once the queue is congested', async () => {
     const clock = new ManualClock();
     const workQueue = new WorkQueue({ ...limitsDefault, commandQueueMin: 10, batchItemsMax: 5 }, clock);
     workQueue.acquired(createShardState(0, image));
     const [worker] = workQueue.workers;
-    const refused: string[] = [];
+    const rejected: string[] = [];
     // Twenty commands each 50 ms, of which five are done: a hundred in a second.
     for (let at = 0; at < 100 && worker; at += 1) {
       for (let count = 0; count < 20; count += 1)
-        workQueue.submit(0, command('a'), 100_000).catch(({ code }: OperatingError) => refused.push(code));
+        workQueue.submit(0, command('a'), 100_000).catch(({ code }: OperatingError) => rejected.push(code));
       workQueue.nextBatch(worker);
       workQueue.batchEnded(worker);
       await clock.advance(50);
     }
-    expect(new Set(refused)).toEqual(new Set(['overloaded']));
+    expect(new Set(rejected)).toEqual(new Set(['overloaded']));
     const standing = workQueue.depths.commands;
     expect(workQueue.hasRoom()).toBe(false);
     for (let at = 0; standing > 0 && !workQueue.hasRoom() && worker; at += 1) {
@@ -355,8 +355,8 @@ describe('workers', () => {
     const workQueue = owning([0, 1, 2]);
     const [worker] = workQueue.workers;
     if (!worker) throw new Error('there is a worker');
-    const refused = Array.from({ length: 60 }, () => workQueue.submit(2, command('a'), 1_000));
-    for (const one of refused) one.catch(() => undefined);
+    const rejected = Array.from({ length: 60 }, () => workQueue.submit(2, command('a'), 1_000));
+    for (const one of rejected) one.catch(() => undefined);
     workQueue.replay(2, { type: 'likes', id: 'a' });
     workQueue.queueEvent(2, stored(1, 10));
     workQueue.lost(2);

@@ -90,7 +90,7 @@ export class WorkQueue {
     private readonly limits: Limits,
     private readonly clock: Clock,
     /** Why no command can be stored at the moment. */
-    private readonly health: { readonly refusal: OperatingError | undefined } = { refusal: undefined },
+    private readonly health: { readonly rejection: OperatingError | undefined } = { rejection: undefined },
   ) {
     this.congestion = new CongestionDetector(limits.commandQueueMin);
     this.workers = Array.from({ length: workerCount }, () => ({
@@ -100,7 +100,7 @@ export class WorkQueue {
     }));
   }
 
-  /** Refuses all further items. */
+  /** Rejects all further items. */
   close(): void {
     this.closed = true;
     for (const worker of this.workers) worker.wake.notify();
@@ -160,7 +160,7 @@ export class WorkQueue {
   /**
    * Queues a command. Resolves after its commit.
    *
-   * @throws OperatingError owner_moved, unavailable, overloaded, deadline_exceeded (it may still be stored), or why it was refused
+   * @throws OperatingError owner_moved, unavailable, overloaded, deadline_exceeded (it may still be stored), or why it was rejected
    */
   submit(shard: number, command: PreparedCommand, deadlineMillis: number): Promise<CommittedCommand> {
     return new Promise((done, failed) => this.queueCommand(shard, command, deadlineMillis, { done, failed }));
@@ -172,8 +172,8 @@ export class WorkQueue {
     const queues = worker.shards.get(shard);
     if (!queues || this.closed)
       return waiter.failed(new OperatingError('owner_moved', 'this process does not own the shard'));
-    const { refusal } = this.health;
-    if (refusal) return waiter.failed(refusal);
+    const { rejection } = this.health;
+    if (rejection) return waiter.failed(rejection);
     if (!this.hasRoom(command.caller, { bytes: command.bytes }))
       return waiter.failed(
         new OperatingError('overloaded', 'the command queue of this process has no room for this client'),

@@ -8,10 +8,10 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { EventLog, UnappliedRow } from '../ports/event-log.js';
-import { lastDeletedVector, type LastDeleted } from '../ports/retention-log.js';
+import { lastCompactedVector, type LastCompacted } from '../ports/retention-log.js';
 import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { SeqRange } from '../runtime/recent-events.js';
-import type { ChangeNotice } from '../ports/service.js';
+import type { ChangeNotification } from '../ports/service.js';
 import type { FeedEventCache } from './feed-event-cache.js';
 import type { Reader } from '../reads/reader.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
@@ -61,8 +61,8 @@ export interface FeedFilter {
  * memory, older ones from the log, so a slow consumer does not delay others.
  *
  * A causal change is delivered after its dependencies, in whatever shard they are. Unapplied events are
- * skipped and delivered when they have been applied, or dropped when they are discarded. The position in a notice lies below all skipped events,
- * so that a feed which resumes from it, in any region, may repeat changes but never loses one. When all feeds together
+ * skipped and delivered when they have been applied, or dropped when they are discarded. The position in a notification lies below all skipped events,
+ * so that a feed which resumes from it, in any region, may redeliver changes but never loses one. When all feeds together
  * have skipped too many events (INV-15), a stream waits at its next unapplied event.
  */
 export class ChangeFeed {
@@ -80,14 +80,14 @@ export class ChangeFeed {
     private readonly context: RegionContext,
     private readonly parts: ChangeFeedParts,
     private readonly filter: FeedFilter,
-    private readonly deliver: (notice: ChangeNotice) => Promise<void>,
+    private readonly deliver: (notification: ChangeNotification) => Promise<void>,
   ) {}
 
   stop(): void {
     this.stopped = true;
   }
 
-  /** Resolves with the position from which the feed delivers, before the first notice. Rejects if `run` fails earlier. */
+  /** Resolves with the position from which the feed delivers, before the first notification. Rejects if `run` fails earlier. */
   get started(): Promise<string> {
     return this.start.promise;
   }
@@ -96,8 +96,8 @@ export class ChangeFeed {
    * Runs until `stop` is called.
    *
    * @param after position to resume from, or `beginning`; absent: only new changes
-   * @throws OperatingError invalid_session if the position was not issued by this system; position_expired if changes after
-   *   it were deleted, also while the feed runs; EventsMissing
+   * @throws OperatingError invalid_session if the position was not issued by this deployment; position_expired if changes after
+   *   it were compacted, also while the feed runs; EventsMissing
    */
   async run(after: string | undefined): Promise<void> {
     const removeFeed = this.parts.followed.addFeed((shard, actor) => this.deliveredSeq(shard, actor));
@@ -121,7 +121,7 @@ export class ChangeFeed {
       this.uncheckedStart.set(shard, vector);
     }
     if (after !== undefined)
-      this.checkNotExpired(await mapStorageErrors(() => this.context.log.lastDeleted()));
+      this.checkNotExpired(await mapStorageErrors(() => this.context.log.lastCompacted()));
     this.start.resolve(this.position());
     while (!this.stopped) {
       const hasDelivered = await this.deliverAll();
@@ -132,23 +132,23 @@ export class ChangeFeed {
   }
 
   /** @throws OperatingError position_expired */
-  private checkNotExpired(deleted: readonly LastDeleted[]): void {
+  private checkNotExpired(compacted: readonly LastCompacted[]): void {
     const { type: wanted } = this.filter;
-    for (const { shard, type, dot, untilMillis } of deleted) {
+    for (const { shard, type, dot, untilMillis } of compacted) {
       if (type !== (wanted ?? type) || dot.seq <= this.deliveredSeq(shard, dot.actor)) continue;
       // eslint-disable-next-line no-restricted-globals -- it formats a stored time, and reads no clock
       const until = untilMillis === 0 ? '' : `, up to ${new Date(untilMillis).toISOString()}`;
-      const detail = `Changes of ${type} after the position were deleted${until}. Create a barrier, list the entities with deleted=true, and follow from the barrier.`;
+      const detail = `Changes of ${type} after the position were compacted${until}. Create a barrier, list the entities with deleted=true, and follow from the barrier.`;
       throw new OperatingError('position_expired', detail);
     }
   }
 
-  /** Passes a gap in a stream if only events of other types were deleted there. @throws OperatingError position_expired; EventsMissing */
+  /** Passes a gap in a stream if only events of other types were compacted there. @throws OperatingError position_expired; EventsMissing */
   private async passGap(shard: number, actor: Actor, lastMissing: number): Promise<void> {
-    const deleted = await this.context.log.lastDeleted(shard);
-    this.checkNotExpired(deleted);
+    const compacted = await this.context.log.lastCompacted(shard);
+    this.checkNotExpired(compacted);
     const dot = { actor, seq: lastMissing };
-    if (includes(lastDeletedVector(deleted), dot)) return this.markDelivered(shard, { dot });
+    if (includes(lastCompactedVector(compacted), dot)) return this.markDelivered(shard, { dot });
     throw reportGap(this.context.telemetry, new EventsMissing(`event ${formatDot(dot, shard)}`));
   }
 
@@ -207,8 +207,8 @@ export class ChangeFeed {
 
   /**
    * Moves the feed back to what this region has applied, if its start position is ahead of that. Runs before the first event of a
-   * shard is delivered or skipped. Otherwise a notice could have a value that lacks a change within the position, and no later
-   * notice would correct it.
+   * shard is delivered or skipped. Otherwise a notification could have a value that is missing a change within the position, and no later
+   * notification would correct it.
    *
    * @returns whether the feed has moved
    */
@@ -286,7 +286,7 @@ export class ChangeFeed {
   /**
    * Read before the event counts as delivered, because the read may fail.
    *
-   * @returns `undefined` if the feed has no notice for the event
+   * @returns `undefined` if the feed has no notification for the event
    * @throws LogUnavailable
    */
   private async valueAfter(shard: number, event: PendingChange): Promise<CommittedValue | undefined> {

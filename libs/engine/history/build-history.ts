@@ -1,4 +1,4 @@
-import type { Declarations } from '../declarations/build-declarations.js';
+import type { Schemas } from '../schemas/build-schemas.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -16,12 +16,12 @@ export function buildHistory(
   {
     owned: { workQueue, horizon },
     memory: { entities },
-    declarations: { knownTypes },
+    schemas: { knownTypes },
     replication: { stable },
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
-    readonly declarations: Declarations;
+    readonly schemas: Schemas;
     readonly replication: Replication;
   },
 ) {

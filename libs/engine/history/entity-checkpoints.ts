@@ -11,7 +11,7 @@ import {
 import { isShortEvent, withoutLongValues } from '@atoll/core/conflicts/long-values.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import {
-  advanceCheckpointOrBase,
+  advanceCheckpointOrBaseSnapshot,
   emptyCheckpoint,
   encodeCheckpoint,
   type Checkpoint,
@@ -39,9 +39,9 @@ import { eventsAtOnce } from '../executor/events-at-once.js';
 import { checkReadable } from '../executor/readable-history.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { KnownTypes } from '../declarations/known-types.js';
+import type { KnownTypes } from '../schemas/known-types.js';
 import type { Checkpoints } from '../executor/batch-loader.js';
-import { eventPages, eventsOf, fromBase, storedCheckpoint } from './entity-events.js';
+import { eventPages, eventsOf, fromBaseSnapshot, storedCheckpoint } from './entity-events.js';
 
 export interface EntityCheckpointsParts {
   readonly workQueue: Pick<WorkQueue, 'replay' | 'stateOf'>;
@@ -222,7 +222,7 @@ export class EntityCheckpoints implements Checkpoints {
   }
 
   /**
-   * The events that wait for the rebuild, and those that can be applied after them, in causal order. A region that was cut off
+   * The events that wait for the rebuild, and those that can be applied after them, in causal order. A partitioned region
    * returns with many that have seen each other. All of them need the same history.
    */
   private async pendingEvents(
@@ -281,7 +281,7 @@ export class EntityCheckpoints implements Checkpoints {
       hashing,
       nowMillis: clock.wallMillis(),
       added: shorten(pending),
-      copies: current.copies,
+      attempts: current.attempts,
       finalResolvers: current.finalResolvers ?? emptyVector,
     });
     const pages = (above: VersionVector): AsyncIterable<readonly Event[]> => this.pages(shard, entity, above);
@@ -352,9 +352,9 @@ export class EntityCheckpoints implements Checkpoints {
       2 * limits.checkpointEvents,
     );
     const logged = { type, entity, shard, present: target.current, deadlineMillis: Infinity };
-    return fromBase(this.context, logged, async (base) => {
-      const checkpoint = await storedCheckpoint(this.context, logged, base);
-      const steps = advanceCheckpointOrBase(type, { checkpoint, base }, target, pageSize);
+    return fromBaseSnapshot(this.context, logged, async (baseSnapshot) => {
+      const checkpoint = await storedCheckpoint(this.context, logged, baseSnapshot);
+      const steps = advanceCheckpointOrBaseSnapshot(type, { checkpoint, baseSnapshot }, target, pageSize);
       for (let step = steps.next(); !this.checks.isStopping;) {
         if (step.done) return { type, checkpoint: step.value };
         const events = await eventsOf(this.context, logged)(step.value.above, step.value.limit);

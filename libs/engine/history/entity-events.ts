@@ -5,13 +5,13 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import { findGap, type Base } from '@atoll/core/retention/base.js';
+import { findGap, type BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { bytesOf } from '../executor/events-at-once.js';
-import { checkReadableBase } from '../executor/readable-history.js';
+import { checkReadableBaseSnapshot } from '../executor/readable-history.js';
 import { sleep } from '../ports/clock.js';
 import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { decodeStored, storedBase } from '../shard/decode-stored-state.js';
+import { decodeStored, storedBaseSnapshot } from '../shard/decode-stored-state.js';
 
 /** The first page of a history. The next ones are larger, up to `pageBytesMax`, because the size of events is not known before. */
 export const firstPageEvents = 64;
@@ -48,7 +48,7 @@ export interface LoggedEntity {
   readonly deadlineMillis: number;
 }
 
-/** The function must not be asked for events of the base. It throws EventsMissing, OperatingError deadline_exceeded, and LogUnavailable. */
+/** The function must not be asked for events of the base snapshot. It throws EventsMissing, OperatingError deadline_exceeded, and LogUnavailable. */
 export function eventsOf({ log, clock }: RegionContext, logged: LoggedEntity): ReadEvents {
   const { entity, shard, deadlineMillis } = logged;
   let count = 0;
@@ -67,35 +67,35 @@ export function eventsOf({ log, clock }: RegionContext, logged: LoggedEntity): R
 }
 
 /**
- * Runs a computation that reads the events above the base of an entity. It is repeated if events were deleted meanwhile.
+ * Runs a computation that reads the events above the base snapshot of an entity. It is repeated if events were compacted meanwhile.
  *
  * @throws EventsMissing; OperatingError entity_quarantined; LogUnavailable
  */
-export async function fromBase<Result>(
+export async function fromBaseSnapshot<Result>(
   { log, telemetry }: RegionContext,
   { entity, type }: Pick<LoggedEntity, 'entity' | 'type'>,
-  compute: (base: Base) => Promise<Result>,
+  compute: (baseSnapshot: BaseSnapshot) => Promise<Result>,
 ): Promise<Result> {
-  for (let base = await storedBase(log, entity, type); ;) {
-    checkReadableBase(entity, base);
+  for (let baseSnapshot = await storedBaseSnapshot(log, entity, type); ;) {
+    checkReadableBaseSnapshot(entity, baseSnapshot);
     try {
-      return await compute(base);
+      return await compute(baseSnapshot);
     } catch (error) {
       if (!(error instanceof EventsMissing)) throw error;
-      const { events } = base.state;
-      base = await storedBase(log, entity, type);
-      if (base.state.events === events) throw reportGap(telemetry, error);
+      const { events } = baseSnapshot.state;
+      baseSnapshot = await storedBaseSnapshot(log, entity, type);
+      if (baseSnapshot.state.events === events) throw reportGap(telemetry, error);
     }
   }
 }
 
-/** The stored checkpoint, or the base if that is ahead of it. @throws LogUnavailable */
+/** The stored checkpoint, or the base snapshot if that is ahead of it. @throws LogUnavailable */
 export async function storedCheckpoint(
   { log }: RegionContext,
   { entity, type }: Pick<LoggedEntity, 'entity' | 'type'>,
-  base: Checkpoint,
+  baseSnapshot: Checkpoint,
 ): Promise<Checkpoint> {
   const row = await log.checkpoint(entity);
   const stored = row && decodeStored(entity, row.state, (json) => decodeCheckpoint(type, json));
-  return stored && covers(stored.state.seen, base.state.seen) ? stored : base;
+  return stored && covers(stored.state.seen, baseSnapshot.state.seen) ? stored : baseSnapshot;
 }

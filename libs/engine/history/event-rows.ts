@@ -2,7 +2,7 @@ import { compareDots, sameDot } from '@atoll/core/clocks/dot.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { decodeStoredEvent, unreadableType } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import type { Base } from '@atoll/core/retention/base.js';
+import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import type { EventRow, PageSize } from '../ports/verification.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { firstPageEvents } from './entity-events.js';
@@ -28,27 +28,27 @@ export function eventOfRow({ hashing }: RegionContext, row: EventRow, shard: num
     : undefined;
 }
 
-interface EntityAboveBase {
+interface EntityAboveBaseSnapshot {
   readonly entity: EntityRef;
   readonly shard: number;
   readonly present: EntityState;
-  readonly base: Base;
+  readonly baseSnapshot: BaseSnapshot;
 }
 
 /**
- * Reads all events above the base of each entity that has less than a first page of them. Damaged events are left out.
+ * Reads all events above the base snapshot of each entity that has less than a first page of them. Damaged events are left out.
  *
  * @param entities at most `entitiesAtOnce`, of one type
- * @returns by id. It lacks the entities with more events
+ * @returns by id. It omits the entities with more events
  * @throws LogUnavailable
  */
 export async function readShortHistories(
   context: RegionContext,
-  entities: readonly EntityAboveBase[],
+  entities: readonly EntityAboveBaseSnapshot[],
 ): Promise<ReadonlyMap<string, readonly Event[]>> {
   const short = entities
-    .filter(({ present, base }) => present.events - base.state.events < firstPageEvents)
-    .map(({ entity, shard, base }) => ({ entity, shard, above: base.state.seen }));
+    .filter(({ present, baseSnapshot }) => present.events - baseSnapshot.state.events < firstPageEvents)
+    .map(({ entity, shard, baseSnapshot }) => ({ entity, shard, above: baseSnapshot.state.seen }));
   const size = { ...eventPage, limit: entitiesAtOnce * firstPageEvents };
   const rows = short.length > 0 ? await context.log.entityEventRows(short, size) : [];
   const histories = new Map<string, readonly Event[]>();

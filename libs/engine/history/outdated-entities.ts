@@ -39,7 +39,7 @@ export class OutdatedEntities {
     this.needsScan = true;
   }
 
-  /** Whether stored states of the owned shards may still lack a field that has a new revision. */
+  /** Whether stored states of the owned shards may still be missing a field that has a new revision. */
   get mayExist(): boolean {
     return (this.needsScan || this.isScanning) && this.revisedTypes().length > 0;
   }

@@ -6,7 +6,7 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import {
-  advanceCheckpointOrBase,
+  advanceCheckpointOrBaseSnapshot,
   discardsSomething,
   type Checkpoint,
 } from '@atoll/core/entity/checkpoint.js';
@@ -14,7 +14,7 @@ import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.j
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import type { Base } from '@atoll/core/retention/base.js';
+import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { eventsAtOnce } from '../executor/events-at-once.js';
 import { checkReadable } from '../executor/readable-history.js';
 import { sleep } from '../ports/clock.js';
@@ -24,31 +24,35 @@ import {
   eventPages,
   eventsOf,
   firstPageEvents,
-  fromBase,
+  fromBaseSnapshot,
   storedCheckpoint,
   type LoggedEntity,
   type ReadEvents,
 } from './entity-events.js';
 
 interface ReplayOptions {
-  /** False: it reads all events above the base. */
+  /** False: it reads all events above the base snapshot. */
   readonly usesCheckpoint?: boolean;
-  /** In place of the stored base and the stored events. */
-  readonly base?: Base;
+  /** In place of the stored base snapshot and the stored events. */
+  readonly baseSnapshot?: BaseSnapshot;
   readonly read?: ReadEvents;
 }
 
 /**
- * The state of an entity after some of its events, as a region computes it that has only these. Starts from its base.
+ * The state of an entity after some of its events, as a region computes it that has only these. Starts from its base snapshot.
  *
  * @param upTo applied events. One whose causes are missing is left out: a wrong clock can give it an earlier timestamp than theirs
- * @throws OperatingError history_deleted, deadline_exceeded, too_large, entity_quarantined; EventsMissing; LogUnavailable
+ * @throws OperatingError history_compacted, deadline_exceeded, too_large, entity_quarantined; EventsMissing; LogUnavailable
  */
 export function replayEntity(
   context: RegionContext,
   logged: LoggedEntity,
   upTo: VersionVector,
-  { usesCheckpoint = true, base: given, read: readStored = eventsOf(context, logged) }: ReplayOptions = {},
+  {
+    usesCheckpoint = true,
+    baseSnapshot: given,
+    read: readStored = eventsOf(context, logged),
+  }: ReplayOptions = {},
 ): Promise<EntityState> {
   const { type, entity, present } = logged;
 
@@ -58,34 +62,34 @@ export function replayEntity(
     checkReadable(type, entity, events, present);
     return events;
   };
-  const compute = async (base: Base): Promise<EntityState> => {
-    // A base or a checkpoint lacks what the events that it considered have removed.
-    if (!covers(upTo, base.known)) throw historyDeleted(entity, base);
+  const compute = async (baseSnapshot: BaseSnapshot): Promise<EntityState> => {
+    // A base snapshot or a checkpoint does not have what the events that it considered have removed.
+    if (!covers(upTo, baseSnapshot.known)) throw historyCompacted(entity, baseSnapshot);
     if (present.erased && !covers(upTo, present.erased.events))
       throw new OperatingError(
-        'history_deleted',
+        'history_compacted',
         `The history of ${entityKey(entity)} begins with an erasure.`,
       );
-    const first = await read(base.state.seen, firstPageEvents);
-    if (first.length < firstPageEvents) return rebuildFromLog(type, first, base.state);
+    const first = await read(baseSnapshot.state.seen, firstPageEvents);
+    if (first.length < firstPageEvents) return rebuildFromLog(type, first, baseSnapshot.state);
     const pageSize = eventsAtOnce(
       type,
       { state: present, events: first },
       2 * context.limits.checkpointEvents,
     );
-    const stored = usesCheckpoint ? await storedCheckpoint(context, logged, base) : base;
-    const from = { checkpoint: covers(upTo, stored.known) ? stored : base, base };
+    const stored = usesCheckpoint ? await storedCheckpoint(context, logged, baseSnapshot) : baseSnapshot;
+    const from = { checkpoint: covers(upTo, stored.known) ? stored : baseSnapshot, baseSnapshot };
     const state = await inSteps(context, logged, { from, upTo, read, pageSize });
-    return state ?? atOnce(context, logged, read, base);
+    return state ?? atOnce(context, logged, read, baseSnapshot);
   };
-  return given ? compute(given) : fromBase(context, logged, compute);
+  return given ? compute(given) : fromBaseSnapshot(context, logged, compute);
 }
 
-export function historyDeleted(entity: EntityRef, { untilMillis }: Base): OperatingError {
+export function historyCompacted(entity: EntityRef, { untilMillis }: BaseSnapshot): OperatingError {
   // eslint-disable-next-line no-restricted-globals -- it formats a stored time, and reads no clock
   const since = new Date(untilMillis).toISOString();
-  const detail = `The history of ${entityKey(entity)} reaches back to ${since}. Earlier events were deleted.`;
-  return new OperatingError('history_deleted', detail);
+  const detail = `The history of ${entityKey(entity)} reaches back to ${since}. Earlier events were compacted.`;
+  return new OperatingError('history_compacted', detail);
 }
 
 /**
@@ -103,17 +107,17 @@ async function inSteps(
     read,
     pageSize,
   }: {
-    from: Record<'checkpoint' | 'base', Checkpoint>;
+    from: Record<'checkpoint' | 'baseSnapshot', Checkpoint>;
     upTo: VersionVector;
     read: ReadEvents;
     pageSize: number;
   },
 ): Promise<EntityState | undefined> {
-  const copies = new Map(
-    [...present.copies].map(([key, dots]) => [key, dots.filter((dot) => includes(upTo, dot))]),
+  const attempts = new Map(
+    [...present.attempts].map(([key, dots]) => [key, dots.filter((dot) => includes(upTo, dot))]),
   );
-  const current = { ...emptyEntity, seen: upTo, copies, ...(present.erased && { erased: present.erased }) };
-  const steps = advanceCheckpointOrBase(type, from, { upTo, current, pending: [] }, pageSize);
+  const current = { ...emptyEntity, seen: upTo, attempts, ...(present.erased && { erased: present.erased }) };
+  const steps = advanceCheckpointOrBaseSnapshot(type, from, { upTo, current, pending: [] }, pageSize);
   let last = emptyVector;
   let step = steps.next();
   while (!step.done) {
@@ -130,14 +134,14 @@ async function atOnce(
   context: RegionContext,
   { type, entity }: LoggedEntity,
   read: ReadEvents,
-  { state: start }: Base,
+  { state: start }: BaseSnapshot,
 ): Promise<EntityState> {
   const events: Event[] = [];
   let bytes = 0;
   for await (const page of eventPages(context, read, start.seen)) {
     bytes += memoryOfEvents(page);
     if (bytes > context.limits.historyBytesMax / 2) {
-      const detail = `The past of ${entityKey(entity)} needs all its events at once, and they exceed the memory for histories.`;
+      const detail = `A point-in-time read of ${entityKey(entity)} needs all its events at once, and they exceed the memory for histories.`;
       throw new OperatingError('too_large', detail);
     }
     for (const event of page) events.push(event);

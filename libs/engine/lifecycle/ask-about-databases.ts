@@ -7,7 +7,7 @@ export type DatabaseResponses = ReadonlyMap<string, DatabaseResponse>;
 
 /**
  * Asks other regions, all at once, what they know about the databases of this one and about removed regions. The result leaves out
- * a region that does not respond within `millisMax`, or refuses the request, as an earlier release does.
+ * a region that does not respond within `millisMax`, or rejects the request, as an earlier release does.
  */
 export async function askAboutDatabases(
   requests: Pick<PeerRequests, 'one'>,

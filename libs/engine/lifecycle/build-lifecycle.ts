@@ -7,7 +7,7 @@ import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { ActorChanges } from './actor-changes.js';
-import { copyHandlers } from './copy/copy-handlers.js';
+import { bootstrapHandlers } from './bootstrap/bootstrap-handlers.js';
 import { Forks } from './forks.js';
 import { Joining } from './joining.js';
 import { KafkaBacklog } from './kafka-backlog.js';
@@ -16,7 +16,7 @@ import type { LostCommits } from './lost-commits.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 import { Removals } from './removals.js';
 import { ShardRemovals } from './shard-removals.js';
-import { Successions } from './successions.js';
+import { ReplacementRecords } from './replacement-records.js';
 
 /** Lets the database of this region join, accepts the new databases of other regions, and continues without removed regions. */
 export function buildLifecycle(
@@ -41,7 +41,7 @@ export function buildLifecycle(
 ) {
   const actorChanges = new ActorChanges(context, { receiver, dependencies });
   const kafkaBacklog = new KafkaBacklog(context, { receiver });
-  const successions = new Successions(context, { actorChanges, kafkaBacklog, peerTracker });
+  const replacementRecords = new ReplacementRecords(context, { actorChanges, kafkaBacklog, peerTracker });
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const joining = new Joining(context, {
     workQueue,
@@ -73,8 +73,8 @@ export function buildLifecycle(
     forks: new Forks(context, { workQueue, requests, peerTracker, lostCommits }),
     joining,
     handlers: {
-      ...lifecycleHandlers(context, { successions, shardRemovals, peerTracker, lifecycle }),
-      ...copyHandlers(context, { lifecycle, proofs }),
+      ...lifecycleHandlers(context, { replacementRecords, shardRemovals, peerTracker, lifecycle }),
+      ...bootstrapHandlers(context, { lifecycle, proofs }),
     },
     runnable,
   };

@@ -10,12 +10,12 @@ import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
 import { cart, storedEvent } from '@atoll/test/contracts/event-log/fixtures.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
-import { signRenewals, signSuccession } from '../protocol/succession.js';
+import { signRenewals, signReplacementRecord } from '../protocol/replacement-record.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 import { DatabaseGuard } from './database-guard.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 
-const identity = { system: 'default', region: 'eu', actor: 'eu~new', shards: 20 };
+const identity = { deployment: 'default', region: 'eu', actor: 'eu~new', shards: 20 };
 const earlier = 'eu~earlier';
 const signing = (region = 'eu') => ({ auth: testAuth(region), hashing: testHashing });
 
@@ -34,7 +34,7 @@ function recordOf(actor: string, signer = 'eu'): IncomingRecord {
 }
 
 function heartbeatOf(renewals: number, actor = identity.actor, signer = 'eu'): IncomingRecord {
-  const value = testHashing.utf8(JSON.stringify({ system: identity.system, actor, renewals }));
+  const value = testHashing.utf8(JSON.stringify({ deployment: identity.deployment, actor, renewals }));
   return { origin: 'eu', shard: 0, value, proof: testAuth(signer).sign(value), offset: '9' };
 }
 
@@ -86,7 +86,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     random: { fraction: () => 0 },
     telemetry,
     regions: Object.keys(answers),
-    copy: { begin: async () => false, resume: () => undefined, stop: () => undefined },
+    bootstrap: { begin: async () => false, resume: () => undefined, stop: () => undefined },
     database: {
       read: async () => world.state,
       confirm: async (_start, isConfirmed) =>
@@ -107,7 +107,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
           kind: 'database',
           streams: [],
           renewals: undefined,
-          succession: undefined,
+          replacementRecord: undefined,
           removed: [],
           ...answer,
         } as never;
@@ -152,15 +152,15 @@ it('serves at once with the database that it had before', async () => {
 it('stops when another region has accepted a later database of this region, which only this region can state', async () => {
   const later = { actor: 'eu~later', replaces: [identity.actor] };
   const { guard, lifecycle, clock, world } = guarded({
-    us: { succession: signSuccession(later, signing('us')) },
+    us: { replacementRecord: signReplacementRecord(later, signing('us')) },
   });
   await guard.start();
   await clock.advance(20_000);
   expect(world.isServing).toBe(true);
-  world.answers['us'] = { succession: signSuccession(later, signing()) };
+  world.answers['us'] = { replacementRecord: signReplacementRecord(later, signing()) };
   await clock.advance(20_000);
   expect(world.isServing).toBe(false);
-  expect(lifecycle.refusal).toEqual(stopped('joined with another database'));
+  expect(lifecycle.rejection).toEqual(stopped('joined with another database'));
 });
 
 it('stops when the other regions continue without it, which none of them can state alone', async () => {
@@ -171,7 +171,7 @@ it('stops when the other regions continue without it, which none of them can sta
   expect(world.isServing).toBe(true);
   world.answers['ap'] = removed;
   await clock.advance(20_000);
-  expect(lifecycle.refusal).toEqual(stopped('it was removed'));
+  expect(lifecycle.rejection).toEqual(stopped('it was removed'));
 });
 
 it('stays stopped after a restart, until the region has another actor', async () => {
@@ -179,7 +179,7 @@ it('stays stopped after a restart, until the region has another actor', async ()
   await guard.start();
   await clock.advance(20_000);
   expect(world).toMatchObject({ isServing: false, wasReplaced: false });
-  expect(lifecycle.refusal).toEqual(stopped('atoll region join eu'));
+  expect(lifecycle.rejection).toEqual(stopped('atoll region join eu'));
   world.state = { ...world.state, actor: 'eu~later' };
   await clock.advance(1_000);
   expect(world.wasReplaced).toBe(true);
@@ -190,11 +190,11 @@ it('new: serves as soon as all other regions have no events of an earlier databa
     { us: nothing, ap: stores(identity.actor) },
     newDatabase,
   );
-  expect(lifecycle.refusal).toMatchObject({ code: 'unavailable' });
+  expect(lifecycle.rejection).toMatchObject({ code: 'unavailable' });
   await guard.start();
   await clock.advance(1_000);
   expect(world).toMatchObject({ isServing: true, state: { isConfirmed: true } });
-  expect(lifecycle.refusal).toBeUndefined();
+  expect(lifecycle.rejection).toBeUndefined();
 });
 
 it('new: does not serve when another region has events of an earlier database (INV-8)', async () => {
@@ -202,7 +202,7 @@ it('new: does not serve when another region has events of an earlier database (I
   await guard.start();
   await clock.advance(60_000);
   expect(world).toMatchObject({ isServing: false, state: { isConfirmed: false } });
-  expect(lifecycle.refusal).toEqual(stopped(earlier));
+  expect(lifecycle.rejection).toEqual(stopped(earlier));
 });
 
 it('new: does not serve when its own Kafka topic has events of an earlier database (INV-8)', async () => {
@@ -211,7 +211,7 @@ it('new: does not serve when its own Kafka topic has events of an earlier databa
   await guard.start();
   await clock.advance(60_000);
   expect(world.isServing).toBe(false);
-  expect(lifecycle.refusal).toEqual(stopped('its Kafka topic'));
+  expect(lifecycle.rejection).toEqual(stopped('its Kafka topic'));
 });
 
 it('new: ignores records in its topic that were signed with other keys', async () => {
@@ -232,7 +232,7 @@ it('new: serves after 10 s while a region is silent, and stops when that region 
   world.answers['ap'] = stores(earlier);
   await clock.advance(1_000);
   expect(world.isServing).toBe(false);
-  expect(lifecycle.refusal).toMatchObject({ code: 'database_replaced' });
+  expect(lifecycle.rejection).toMatchObject({ code: 'database_replaced' });
 });
 
 it('new: does not serve before its own Kafka cluster has responded', async () => {
@@ -262,7 +262,7 @@ it('after a start of the database server: stops when another region knows a late
   await guard.start();
   await clock.advance(60_000);
   expect(world).toMatchObject({ isServing: false, state: { loss: expect.stringContaining('later state') } });
-  expect(lifecycle.refusal).toEqual(stopped('atoll region join eu'));
+  expect(lifecycle.rejection).toEqual(stopped('atoll region join eu'));
 });
 
 it('after a start of the database server: stops when its Kafka topic has a later event', async () => {
@@ -271,7 +271,7 @@ it('after a start of the database server: stops when its Kafka topic has a later
   world.records = [recordOf(identity.actor)];
   await guard.start();
   await clock.advance(60_000);
-  expect(lifecycle.refusal).toEqual(stopped('eu~new:0:3'));
+  expect(lifecycle.rejection).toEqual(stopped('eu~new:0:3'));
 });
 
 it('after a start of the database server: stops when another region has a later event', async () => {
@@ -279,7 +279,7 @@ it('after a start of the database server: stops when another region has a later 
   world.areEventsLost = true;
   await guard.start();
   await clock.advance(60_000);
-  expect(lifecycle.refusal).toEqual(stopped('eu~new:19:7'));
+  expect(lifecycle.rejection).toEqual(stopped('eu~new:19:7'));
 });
 
 it('after a start of the database server: compares each shard once, whatever another region lists', async () => {
@@ -300,7 +300,7 @@ it('after a start of the database server: stops when another process has noticed
   await guard.start();
   world.state = { ...world.state, loss: 'it was restored' };
   await clock.advance(1_000);
-  expect(lifecycle.refusal).toEqual(stopped('it was restored'));
+  expect(lifecycle.rejection).toEqual(stopped('it was restored'));
 });
 
 it('without other regions, does not wait for its Kafka after a start of the database server', async () => {
@@ -313,7 +313,7 @@ it('without other regions, does not wait for its Kafka after a start of the data
 
 describe('after a start of the database server, while one region responds and one is silent', () => {
   const answers = (): Record<string, Answer> => ({ ap: nothing, us: 'silent' });
-  const waiting = { code: 'unavailable', members: { state: 'checking', waitsFor: ['us'] } };
+  const waiting = { code: 'unavailable', properties: { state: 'checking', waitsFor: ['us'] } };
 
   it('waits while its Kafka is down, and serves when that has a recent heartbeat', async () => {
     const { guard, lifecycle, clock, world } = guarded(answers(), restartedServer);
@@ -321,11 +321,11 @@ describe('after a start of the database server, while one region responds and on
     world.heartbeat = heartbeatOf(99);
     await guard.start();
     await clock.advance(60_000);
-    expect(lifecycle.refusal).toMatchObject(waiting);
-    expect(lifecycle.refusal?.message).toContain('atoll region join eu --apply');
+    expect(lifecycle.rejection).toMatchObject(waiting);
+    expect(lifecycle.rejection?.message).toContain('atoll region join eu --apply');
     world.isKafkaDown = false;
     await clock.advance(1_000);
-    expect(lifecycle.refusal).toBeUndefined();
+    expect(lifecycle.rejection).toBeUndefined();
   });
 
   it.each([
@@ -338,10 +338,10 @@ describe('after a start of the database server, while one region responds and on
     world.heartbeat = heartbeat;
     await guard.start();
     await clock.advance(60_000);
-    expect(lifecycle.refusal).toMatchObject(waiting);
+    expect(lifecycle.rejection).toMatchObject(waiting);
     world.answers['us'] = nothing;
     await clock.advance(1_000);
-    expect(lifecycle.refusal).toBeUndefined();
+    expect(lifecycle.rejection).toBeUndefined();
   });
 
   it.each([
@@ -396,10 +396,10 @@ it('stops when a region that was silent during the check remembers a later state
   world.heartbeat = heartbeatOf(100);
   await guard.start();
   await clock.advance(10_000);
-  expect(lifecycle.refusal).toBeUndefined();
+  expect(lifecycle.rejection).toBeUndefined();
   world.answers['us'] = remembers(101);
   await clock.advance(6_000);
-  expect(lifecycle.refusal).toEqual(stopped('later state'));
+  expect(lifecycle.rejection).toEqual(stopped('later state'));
 });
 
 it('checks a database server that was started meanwhile, without an interruption', async () => {
@@ -420,10 +420,10 @@ it('does not begin to serve when it learns of a loss while its components start'
   world.startMillis = 1_000;
   await guard.start();
   await clock.advance(500);
-  void guard.refuse('it lacks an event');
+  void guard.reject('it is missing an event');
   await clock.advance(2_000);
   expect(world.isServing).toBe(false);
-  expect(lifecycle.refusal).toEqual(stopped('it lacks an event'));
+  expect(lifecycle.rejection).toEqual(stopped('it is missing an event'));
 });
 
 it('after a start of the database server: stops when this process knows a later state', async () => {
@@ -433,7 +433,7 @@ it('after a start of the database server: stops when this process knows a later 
   world.state = { ...world.state, ...restartedServer };
   lifecycle.note({ kind: 'server-started', ownsAllShards: true });
   await clock.advance(1_000);
-  expect(lifecycle.refusal).toEqual(stopped('later state'));
+  expect(lifecycle.rejection).toEqual(stopped('later state'));
 });
 
 it.each([
@@ -456,14 +456,14 @@ it('asks again when the database server is started a second time during the chec
   world.state = { ...world.state, serverStart: 'later' };
   world.answers['us'] = remembers(101);
   await clock.advance(5_000);
-  expect(lifecycle.refusal).toEqual(stopped('later state'));
+  expect(lifecycle.rejection).toEqual(stopped('later state'));
 });
 
 it('new: does not serve when another region has removed an earlier database without events', async () => {
   const { guard, lifecycle, clock } = guarded({ us: { removed: [['eu', [earlier]]] } }, newDatabase);
   await guard.start();
   await clock.advance(1_000);
-  expect(lifecycle.refusal).toEqual(stopped(earlier));
+  expect(lifecycle.rejection).toEqual(stopped(earlier));
 });
 
 describe('while a configured region was never started', () => {
@@ -481,15 +481,15 @@ describe('while a configured region was never started', () => {
     world.state = { ...world.state, ...restartedServer, serverStart: 'later' };
     lifecycle.note({ kind: 'server-started', ownsAllShards: false });
     await clock.advance(3_000);
-    expect(lifecycle.refusal).toEqual(stopped('later state'));
+    expect(lifecycle.rejection).toEqual(stopped('later state'));
   });
 
   it('notices that its database was replaced', async () => {
     const { lifecycle, clock, world } = await served();
     const later = { actor: 'eu~later', replaces: [identity.actor] };
-    world.answers['us'] = { succession: signSuccession(later, signing()) };
+    world.answers['us'] = { replacementRecord: signReplacementRecord(later, signing()) };
     await clock.advance(6_000);
-    expect(lifecycle.refusal).toEqual(stopped('joined with another database'));
+    expect(lifecycle.rejection).toEqual(stopped('joined with another database'));
   });
 
   it('serves at once after a restart of the process, and is confirmed when that region responds', async () => {
@@ -510,7 +510,7 @@ it('stops when the only remaining region has removed it, but not because another
   await clock.advance(30_000);
   expect(world.isServing).toBe(true);
   await clock.advance(60_000);
-  expect(lifecycle.refusal).toEqual(stopped('it was removed'));
+  expect(lifecycle.rejection).toEqual(stopped('it was removed'));
 });
 
 it('does not mark the original database as lost when it is connected again to a process that has stopped', async () => {

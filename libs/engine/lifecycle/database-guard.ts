@@ -19,12 +19,12 @@ import type { Telemetry } from '../ports/telemetry.js';
 import type { Transport } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
-import { isSignedRenewals, isSignedSuccession, namedActors } from '../protocol/succession.js';
+import { isSignedRenewals, isSignedReplacementRecord, namedActors } from '../protocol/replacement-record.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
-import type { DatabaseCopy } from './copy/database-copy.js';
-import { describeGone, findMissingHistory } from './copy/missing-history.js';
+import type { DatabaseBootstrap } from './bootstrap/database-bootstrap.js';
+import { describeGone, findMissingHistory } from './bootstrap/missing-history.js';
 import type { Forks } from './forks.js';
 import type { LostCommits } from './lost-commits.js';
 import { readOwnRecord, unlessKafkaIsDown } from './own-topics.js';
@@ -33,8 +33,8 @@ import type { RegionLifecycle } from './region-lifecycle.js';
 export interface DatabaseGuardParts {
   readonly identity: RegionIdentity;
   readonly lifecycle: RegionLifecycle;
-  readonly database: Omit<RegionDatabase, 'copy'>;
-  readonly copy: Pick<DatabaseCopy, 'begin' | 'resume' | 'stop'>;
+  readonly database: Omit<RegionDatabase, 'bootstrap'>;
+  readonly bootstrap: Pick<DatabaseBootstrap, 'begin' | 'resume' | 'stop'>;
   readonly log: Pick<EventLog, 'cursors' | 'owners' | 'processes'>;
   readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
   readonly forks: Pick<Forks, 'check'>;
@@ -74,8 +74,8 @@ const tickMillis = 500;
 const pausedMillis = 3_000;
 
 /**
- * Keeps a region from serving with a database that lacks commits (PROTOCOL §9, INV-8): one that is empty although the region had
- * data, or that was restored, copied, or promoted from a standby that lags behind. Such a region would use the numbers of its lost
+ * Keeps a region from serving with a database that is missing commits (PROTOCOL §9, INV-8): one that is empty although the region had
+ * data, or that was restored, cloned, or promoted from a standby that lags behind. Such a region would use the numbers of its lost
  * events again, forget its votes, and answer as if its data had never existed.
  *
  * `libs/core/lifecycle/region-state.ts` has the states and decides. This class asks the witnesses, and starts and stops the process.
@@ -105,7 +105,7 @@ export class DatabaseGuard {
   async start(): Promise<void> {
     const state = await this.parts.database.read();
     if (!state.isConfirmed) this.unheard = new Set(this.parts.regions);
-    if (state.isCopying) this.parts.copy.resume();
+    if (state.isBootstrapping) this.parts.bootstrap.resume();
     else if (state.loss !== undefined) this.noteLoss(state.loss);
     else if (state.isServerChecked && hasServed(state)) {
       await Promise.race([
@@ -120,14 +120,14 @@ export class DatabaseGuard {
 
   async stop(): Promise<void> {
     this.isStopping = true;
-    this.parts.copy.stop();
+    this.parts.bootstrap.stop();
     this.parts.lifecycle.needsGuard.notify();
     await Promise.all([this.running, this.ticks.stop()]);
     await this.stopComponents();
   }
 
   /** Stops the region, also in its other processes. Resolves when this one has stopped. */
-  async refuse(loss: string): Promise<void> {
+  async reject(loss: string): Promise<void> {
     this.noteLoss(loss);
     await Promise.all([this.stopComponents(), ignoreStorageErrors(() => this.stayStopped())]);
   }
@@ -147,7 +147,7 @@ export class DatabaseGuard {
     if (lifecycle.state.check === 'due') await this.report(noAnswers);
     const { name, check } = lifecycle.state;
     if (name === 'stopped') await this.stayStopped();
-    else if (name === 'copying') void this.stopComponents();
+    else if (name === 'bootstrapping') void this.stopComponents();
     else if (typeof check === 'object') await this.report(await this.askWitnesses(check));
     else if (!check) await this.watch();
   }
@@ -162,16 +162,16 @@ export class DatabaseGuard {
     if (typeof check === 'object' && check.isFirst && !(await this.canFetch(check))) return;
     const { serverStart, evidence } = action;
     await this.confirm(serverStart, evidence === 'kafka' ? epochsToSkip(random.fraction()) : 0);
-    telemetry.log('info', 'the database lacks no commits', { evidence });
+    telemetry.log('info', 'the database has lost no commits', { evidence });
     await this.step({ kind: 'confirmed' });
   }
 
-  /** Whether a new database continues. If other regions have deleted events that it lacks, it copies or stops. */
+  /** Whether a new database continues. If other regions have compacted events that it is missing, it is bootstrapped or stops. */
   private async canFetch({ silent }: Check): Promise<boolean> {
-    const { copy, lifecycle, log } = this.parts;
+    const { bootstrap, lifecycle, log } = this.parts;
     const missing = await findMissingHistory(log, this.responded);
     if (missing?.isEmpty) {
-      await copy.begin();
+      await bootstrap.begin();
       return false;
     }
     if (missing?.gone && silent.length === 0) this.noteLoss(describeGone(missing.gone));
@@ -179,14 +179,14 @@ export class DatabaseGuard {
   }
 
   /**
-   * Other regions can delete events after a database has begun to join, or one has started alone. One faulty region of several cannot
+   * Other regions can compact their logs after a database has begun to join, or one has started alone. One faulty region of several cannot
    * stop a region that serves.
    */
-  private async refuseIfTooOld(responses: DatabaseResponses): Promise<void> {
+  private async rejectIfTooOld(responses: DatabaseResponses): Promise<void> {
     const { lifecycle, log, regions } = this.parts;
     const gone = (await findMissingHistory(log, responses))?.gone;
     if (!gone || !(await this.remainingRegions()).every((region) => responses.has(region))) return;
-    if (lifecycle.state.name === 'joining' || gone.deletedIn.length > regions.length / 2)
+    if (lifecycle.state.name === 'joining' || gone.compactedIn.length > regions.length / 2)
       this.noteLoss(describeGone(gone));
   }
 
@@ -202,10 +202,10 @@ export class DatabaseGuard {
   private async stayStopped(): Promise<void> {
     const { database, identity, lifecycle, restart } = this.parts;
     void this.stopComponents();
-    const { actor, loss, isCopying } = await database.read();
+    const { actor, loss, isBootstrapping } = await database.read();
     const { state } = lifecycle;
     if (actor !== identity.actor) return restart();
-    if (isCopying) return this.parts.copy.resume();
+    if (isBootstrapping) return this.parts.bootstrap.resume();
     if (state.name !== 'stopped' || this.isLossStored) return;
     if (loss === undefined) await database.recordLoss(state.loss);
     this.isLossStored = true;
@@ -228,7 +228,7 @@ export class DatabaseGuard {
       // A region that has responded may have noticed its own loss since.
       Promise.all((check.isFirst ? check.silent : this.parts.regions).map(ask)),
     ]);
-    this.refuseIfRemoved();
+    this.rejectIfRemoved();
     return { responses, stopped, isTopicRead: isTopicRead === true, heartbeat };
   }
 
@@ -242,7 +242,7 @@ export class DatabaseGuard {
     const ages = (await log.processes()).map(({ ageMillis }) => ageMillis);
     const processes = ages.filter((age) => age - Math.min(...ages) < pausedMillis).length;
     const state = await database.read();
-    if (state.isCopying) return this.parts.copy.resume();
+    if (state.isBootstrapping) return this.parts.bootstrap.resume();
     // Another process of this region has noticed it.
     if (state.loss !== undefined) return this.noteLoss(state.loss);
     const wasOverdue = overdueCheck(lifecycle.state) !== undefined;
@@ -250,7 +250,7 @@ export class DatabaseGuard {
     const findings = { ...answers, nowMillis: clock.monotonicMillis(), regions, process, database: found };
     await this.step({ kind: 'asked', findings });
     const check = overdueCheck(lifecycle.state);
-    if (check && !check.isFirst && !wasOverdue) telemetry.log('error', lifecycle.refusal?.message ?? '');
+    if (check && !check.isFirst && !wasOverdue) telemetry.log('error', lifecycle.rejection?.message ?? '');
   }
 
   /** Notices that this process was paused. */
@@ -293,7 +293,7 @@ export class DatabaseGuard {
       if (response) responses.set(region, response);
     };
     await Promise.all(this.parts.regions.map(ask));
-    this.refuseIfRemoved();
+    this.rejectIfRemoved();
     return responses;
   }
 
@@ -303,11 +303,11 @@ export class DatabaseGuard {
     const known = Math.max(0, ...[...responses.values()].map((response) => this.renewalsIn(response)));
     if (known > renewals() && known > (await database.read()).renewals) this.noteLoss(laterStateKnown);
     else await forks.check(responses);
-    await this.refuseIfTooOld(responses);
+    await this.rejectIfTooOld(responses);
   }
 
   /** One faulty region of several cannot stop this one. Regions that were removed too, and are silent, do not count. */
-  private refuseIfRemoved(): void {
+  private rejectIfRemoved(): void {
     const { clock, identity, regions } = this.parts;
     const removing = [...this.responded.values()].filter(({ removed }) =>
       removed.some(([, actors]) => actors.includes(identity.actor)),
@@ -337,9 +337,9 @@ export class DatabaseGuard {
       if (!event) continue;
       const { dot, shard } = event;
       const stored = cursors.get(shard)?.find((row) => row.actor === actor)?.stored ?? 0;
-      if (this.unheard) this.refuseIfEarlier(dot.actor, 'its Kafka topic');
+      if (this.unheard) this.rejectIfEarlier(dot.actor, 'its Kafka topic');
       if (dot.actor === actor && dot.seq > stored)
-        this.noteLoss(`its database lacks ${formatDot(dot, shard)}, which its Kafka topic has`);
+        this.noteLoss(`its database is missing ${formatDot(dot, shard)}, which its Kafka topic has`);
     }
     return true;
   }
@@ -357,14 +357,17 @@ export class DatabaseGuard {
     const { clock, identity, requests } = this.parts;
     const response = (await askAboutDatabases(requests, [region], requestMillisMax)).get(region);
     if (!response) return undefined;
-    const { succession } = response;
-    if (succession?.replaces.includes(identity.actor) && isSignedSuccession(succession, this.parts))
+    const { replacementRecord } = response;
+    if (
+      replacementRecord?.replaces.includes(identity.actor) &&
+      isSignedReplacementRecord(replacementRecord, this.parts)
+    )
       this.noteLoss('it has joined with another database in the meantime');
     this.responded.set(region, { ...response, atMillis: clock.monotonicMillis() });
     // Only the first response of each region counts, so none can stop this one later without a signature.
     if (this.unheard?.delete(region) === true)
       for (const actor of namedActors(response, this.parts))
-        this.refuseIfEarlier(actor, `region '${region}'`);
+        this.rejectIfEarlier(actor, `region '${region}'`);
     return response;
   }
 
@@ -375,7 +378,7 @@ export class DatabaseGuard {
   }
 
   /**
-   * A region may have forgotten the renewals, and still have events that this database lacks.
+   * A region may have forgotten the renewals, and still have events that this database is missing.
    *
    * @returns false also if the region names such an event and cannot prove it. That stops nothing, and is no evidence
    */
@@ -393,13 +396,15 @@ export class DatabaseGuard {
       const isSame = await unlessSilent(() => lostCommits.isSameEvent(region, shard, { actor, seq }));
       isProven &&= isSame === true;
       if (isSame !== false) continue;
-      this.noteLoss(`its database lacks ${formatDot({ actor, seq }, shard)}, which region '${region}' has`);
+      this.noteLoss(
+        `its database is missing ${formatDot({ actor, seq }, shard)}, which region '${region}' has`,
+      );
       break;
     }
     return isProven;
   }
 
-  private refuseIfEarlier(actor: Actor, where: string): void {
+  private rejectIfEarlier(actor: Actor, where: string): void {
     const { identity } = this.parts;
     if (regionOf(actor) === identity.region && actor !== identity.actor)
       this.noteLoss(`its database is new, but ${where} knows an earlier one (${actor})`);

@@ -21,14 +21,14 @@ async function likeEach(world: MemoryWorld, region: string, ids: string): Promis
 
 async function stop(world: MemoryWorld, region: string): Promise<void> {
   await world.run(world.guarded(region).stop());
-  for (const member of world.network.of(region)) member.crash();
+  for (const peers of world.network.of(region)) peers.crash();
 }
 
 const reaches = (world: MemoryWorld, region: string, state: string): Promise<void> =>
   world.clock.until(() => world.region(region).standing().state === state, `${region} is ${state}`);
 
 /**
- * The Postgres and the Kafka of eu return to a snapshot. ap was down since before it, and us is cut off until the second branch is
+ * The Postgres and the Kafka of eu return to a snapshot. ap was down since before it, and us is partitioned until the second branch is
  * written. eu cannot notice that.
  */
 async function fork(

@@ -30,7 +30,7 @@ export interface ForksParts {
 type TimedTermStart = TermStart & { readonly wallMillis: number };
 
 const requestMillisMax = 1_000;
-/** How long a caller waits for a search. A region that is slow, or has just been cut off, must not make this one look silent. */
+/** How long a caller waits for a search. A region that is slow, or has just been partitioned, must not make this one look silent. */
 const waitMillisMax = 500;
 /** How many of the latest epochs of a shard are checked. Each costs a query after each takeover. */
 const epochsMax = 32;

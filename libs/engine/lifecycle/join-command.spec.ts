@@ -5,10 +5,10 @@ import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { DatabaseState } from '../ports/region-database.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
-import { signRenewals, signSuccession } from '../protocol/succession.js';
+import { signRenewals, signReplacementRecord } from '../protocol/replacement-record.js';
 import { JoinCommand } from './join-command.js';
 
-const identity = { system: 'default', region: 'eu', actor: 'eu~2', shards: 1 };
+const identity = { deployment: 'default', region: 'eu', actor: 'eu~2', shards: 1 };
 const signing = (region = 'eu') => ({ auth: testAuth(region), hashing: testHashing });
 const stopped: RegionState = { name: 'stopped', loss: 'it was restored' };
 
@@ -38,7 +38,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
     clock,
     ...signing(),
     regions: Object.keys(answers),
-    copy: { begin: async () => false, resume: () => undefined },
+    bootstrap: { begin: async () => false, resume: () => undefined },
     database: {
       read: async () => world.state,
       confirm: async () => undefined,
@@ -59,11 +59,11 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
       get state() {
         return world.region;
       },
-      get refusal() {
+      get rejection() {
         return whyNotServing(identity.region, world.region, undefined);
       },
     },
-    guard: { refuse: async () => void (world.region = stopped) },
+    guard: { reject: async () => void (world.region = stopped) },
     restart: () => undefined,
   });
   /** Runs the command with `--apply`. `meanwhile` happens once in each of the next ten seconds. */
@@ -103,9 +103,9 @@ it('waits until this process has stopped, if another one has noticed the loss', 
 it('replaces every database that a region has accepted or removed, also those without events', async () => {
   const many = Array.from({ length: 200 }, (_, index) => `eu~a${index}`);
   const { world, apply } = commanded({
-    us: { succession: signSuccession({ actor: 'eu~1', replaces: many }, signing()) },
+    us: { replacementRecord: signReplacementRecord({ actor: 'eu~1', replaces: many }, signing()) },
     ap: {
-      succession: signSuccession({ actor: 'eu~forged', replaces: [] }, signing('ap')),
+      replacementRecord: signReplacementRecord({ actor: 'eu~forged', replaces: [] }, signing('ap')),
       removed: [['eu', ['eu~0']]],
     },
   });
@@ -122,13 +122,13 @@ it('does not store the many databases that another region makes up', async () =>
 
 const receives = (count: number): Answer => ({ renewals: signRenewals({ actor: 'eu~2', count }, signing()) });
 
-it('is refused while another region receives heartbeats of the earlier database', async () => {
+it('is rejected while another region receives heartbeats of the earlier database', async () => {
   const { world, apply } = commanded({ us: receives(8) });
   await expect(apply((second) => (world.answers['us'] = receives(8 + second)))).rejects.toThrow(/is in use/);
   expect(await apply()).toMatchObject({ isApplied: true });
 });
 
-it('is not refused if two processes of another region remember different last heartbeats', async () => {
+it('is not rejected if two processes of another region remember different last heartbeats', async () => {
   const { world, apply } = commanded({ us: receives(7) });
   const responses = [receives(7), Object.assign(receives(8), { renewalsAgeMillis: 60_000 })];
   let calls = 0;
@@ -136,14 +136,14 @@ it('is not refused if two processes of another region remember different last he
   expect(await apply()).toMatchObject({ isApplied: true });
 });
 
-it('is refused while processes run on this database', async () => {
+it('is rejected while processes run on this database', async () => {
   const { world, apply } = commanded({ us: {} });
   await expect(apply((second) => (world.state = { ...world.state, renewals: 7 + second }))).rejects.toThrow(
     /another process uses this database/,
   );
 });
 
-it('is not refused because of the last renewal and heartbeat of a process that has just stopped', async () => {
+it('is not rejected because of the last renewal and heartbeat of a process that has just stopped', async () => {
   const { world, apply } = commanded({ us: receives(7) });
   const arrive = (): void => {
     world.answers['us'] = receives(8);
@@ -152,7 +152,7 @@ it('is not refused because of the last renewal and heartbeat of a process that h
   expect(await apply(arrive)).toMatchObject({ isApplied: true });
 });
 
-it('is refused while a region is silent that the others have not removed', async () => {
+it('is rejected while a region is silent that the others have not removed', async () => {
   const { world, apply } = commanded({ us: {}, ap: 'silent' });
   await expect(apply()).rejects.toThrow(/atoll region remove ap/);
   world.answers['us'] = { removed: [['ap', ['ap~1']]] };
@@ -177,7 +177,7 @@ it.each([3, 5])('fails if two other regions have different events, of which one 
   expect(world.replaces).toBeUndefined();
 });
 
-it.each(['eu~1', 'ap~1'])('fails if the database has events of %s that the others refuse', async (actor) => {
+it.each(['eu~1', 'ap~1'])('fails if the database has events of %s that the others reject', async (actor) => {
   const { apply } = commanded({ us: { streams: [stream(actor, 3, { end: 3 })] } }, { [actor]: 5 });
   await expect(apply()).rejects.toThrow(`2 events of ${actor}`);
 });

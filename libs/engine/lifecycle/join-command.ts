@@ -10,11 +10,11 @@ import type { DatabaseState, RegionDatabase } from '../ports/region-database.js'
 import type { JoinReport, JoinStatement } from '../ports/service.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
-import { namedActors } from '../protocol/succession.js';
+import { namedActors } from '../protocol/replacement-record.js';
 import { streamKey } from '../runtime/stream-key.js';
 import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
-import type { DatabaseCopy } from './copy/database-copy.js';
-import { describeGone, findMissingHistory } from './copy/missing-history.js';
+import type { DatabaseBootstrap } from './bootstrap/database-bootstrap.js';
+import { describeGone, findMissingHistory } from './bootstrap/missing-history.js';
 import type { DatabaseGuard } from './database-guard.js';
 import type { LostCommits } from './lost-commits.js';
 import { findWriter, type OwnTopicsParts } from './own-topics.js';
@@ -23,7 +23,7 @@ import type { RegionLifecycle } from './region-lifecycle.js';
 export interface JoinCommandParts {
   readonly identity: RegionIdentity;
   readonly database: Pick<RegionDatabase, 'read' | 'confirm' | 'replaceActor'>;
-  readonly copy: Pick<DatabaseCopy, 'begin' | 'resume'>;
+  readonly bootstrap: Pick<DatabaseBootstrap, 'begin' | 'resume'>;
   readonly log: Pick<EventLog, 'cursors'>;
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
@@ -33,8 +33,8 @@ export interface JoinCommandParts {
   readonly hashing: Hashing;
   readonly clock: Clock;
   readonly random: Pick<Random, 'fraction'>;
-  readonly lifecycle: Pick<RegionLifecycle, 'state' | 'refusal'>;
-  readonly guard: Pick<DatabaseGuard, 'refuse'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'state' | 'rejection'>;
+  readonly guard: Pick<DatabaseGuard, 'reject'>;
   /** The region uses another actor now, so the process has to start again. */
   readonly restart: () => void;
 }
@@ -55,11 +55,11 @@ const checkMillisMax = 10_000;
 /** Earlier databases that one other region may name without the signature of this one. All regions store them for ever. */
 const unsignedMax = 100;
 const pauseMillis = 250;
-const copyNote =
-  'Other regions have deleted events that it lacks, so it copies the database of one of them. When it serves, run: atoll verify';
+const bootstrapNote =
+  'Other regions have compacted events that it is missing, so it bootstraps its database from one of them. When it serves, run: atoll verify';
 
 /**
- * Lets a region continue with a database that lacks commits, or is new (`atoll region join`). An operator, or the program that
+ * Lets a region continue with a database that is missing commits, or is new (`atoll region join`). An operator, or the program that
  * promoted a standby, states by it that the earlier database is gone: Atoll cannot know whether its server is switched off.
  *
  * It also ends the wait of a region that has no evidence about its database: with a new actor, which is always safe, or with the
@@ -71,8 +71,8 @@ export class JoinCommand {
   constructor(private readonly parts: JoinCommandParts) {}
 
   /**
-   * Without `apply` it only reports what the database lacks. It changes nothing if the region needs no new actor, so it can be
-   * repeated.
+   * Without `apply` it only reports what the database is missing. It changes nothing if the region needs no new actor, so it can be
+   * retried.
    *
    * @throws OperatingError unavailable while that is not certain; precondition_failed if the earlier database may be in use;
    *   database_replaced if this database has other events than the other regions under the same numbers, or is too old
@@ -94,33 +94,33 @@ export class JoinCommand {
   private async continueUnrestored(apply: boolean): Promise<JoinReport> {
     const { database, lifecycle, random } = this.parts;
     await this.readWhenChecked();
-    const { state, refusal } = lifecycle;
-    if (!refusal || !needsOperator(state)) return this.nothingToDo(false);
+    const { state, rejection } = lifecycle;
+    if (!rejection || !needsOperator(state)) return this.nothingToDo(false);
     const check = overdueCheck(state);
     if (!check || check.isFirst)
       throw new OperatingError(
         'precondition_failed',
-        `the database is new, or lacks commits, so the region cannot continue under its actor. ${refusal.message}`,
+        `the database is new, or is missing commits, so the region cannot continue under its actor. ${rejection.message}`,
       );
     if (apply) await database.confirm(check.serverStart, false, epochsToSkip(random.fraction()));
-    const report = { isApplied: apply, reason: refusal.message, missing: 0, onlyHere: 0 };
+    const report = { isApplied: apply, reason: rejection.message, missing: 0, onlyHere: 0 };
     return { state: apply ? 'joined' : 'stopped', ...report };
   }
 
   private nothingToDo(hasNewActor: boolean): JoinReport {
-    const reason = this.parts.lifecycle.refusal?.message ?? null;
+    const reason = this.parts.lifecycle.rejection?.message ?? null;
     const state = hasNewActor || reason !== null ? 'joining' : 'joined';
     return { state, isApplied: false, reason, missing: 0, onlyHere: 0 };
   }
 
   private async attempt(apply: boolean): Promise<JoinReport> {
-    const { copy, database, identity, lifecycle, log, restart } = this.parts;
+    const { bootstrap, database, identity, lifecycle, log, restart } = this.parts;
     const state = await this.readWhenChecked();
     const hasNewActor = state.actor !== identity.actor;
     if (hasNewActor) restart();
-    const { refusal } = lifecycle;
-    if (hasNewActor || !refusal || !needsOperator(lifecycle.state)) {
-      const removers = hasNewActor ? [] : await this.findRemovers(refusal !== undefined);
+    const { rejection } = lifecycle;
+    if (hasNewActor || !rejection || !needsOperator(lifecycle.state)) {
+      const removers = hasNewActor ? [] : await this.findRemovers(rejection !== undefined);
       return removers.length > 0 ? this.takeBackRemoval(removers, apply) : this.nothingToDo(hasNewActor);
     }
     const responses = await this.askAll();
@@ -131,12 +131,12 @@ export class JoinCommand {
         'database_replaced',
         `Region '${identity.region}' cannot join: ${describeGone(history.gone)}`,
       );
-    const reason = history?.isEmpty ? `${refusal.message}. ${copyNote}` : refusal.message;
+    const reason = history?.isEmpty ? `${rejection.message}. ${bootstrapNote}` : rejection.message;
     const report = { reason, missing, onlyHere };
     if (!apply) return { state: 'stopped', isApplied: false, ...report };
     await this.requireUnused(responses, state.renewals);
     const replaces = await this.earlierActors(responses);
-    if (history?.isEmpty) return { state: 'joining', isApplied: await copy.begin(replaces), ...report };
+    if (history?.isEmpty) return { state: 'joining', isApplied: await bootstrap.begin(replaces), ...report };
     const isApplied = await database.replaceActor(replaces);
     restart();
     return { state: 'joining', isApplied, ...report };
@@ -158,7 +158,7 @@ export class JoinCommand {
     const compared = await this.compare(await this.askAll());
     const reason = `it was removed in ${removers.join(', ')}, and needs a new identity to take part again`;
     if (!apply) return { state: 'removed', isApplied: false, reason, ...compared };
-    await this.parts.guard.refuse(reason);
+    await this.parts.guard.reject(reason);
     return this.attempt(apply);
   }
 
@@ -168,13 +168,18 @@ export class JoinCommand {
     const untilMillis = clock.monotonicMillis() + checkMillisMax;
     for (;;) {
       const state = await database.read();
-      if (state.isCopying) this.parts.copy.resume();
+      if (state.isBootstrapping) this.parts.bootstrap.resume();
       const isUsable =
         state.isServerChecked && state.loss === undefined && lifecycle.state.name !== 'checking';
-      if (isUsable || state.isCopying || needsOperator(lifecycle.state) || state.actor !== identity.actor)
+      if (
+        isUsable ||
+        state.isBootstrapping ||
+        needsOperator(lifecycle.state) ||
+        state.actor !== identity.actor
+      )
         return state;
       if (clock.monotonicMillis() > untilMillis)
-        throw new OperatingError('unavailable', 'it is not certain yet whether the database lacks anything');
+        throw new OperatingError('unavailable', 'it is not certain yet whether the database is complete');
       await sleep(clock, pauseMillis);
     }
   }
@@ -192,7 +197,7 @@ export class JoinCommand {
   }
 
   /**
-   * Counts the events of this region that the database lacks, and those that only it has.
+   * Counts the events of this region that the database is missing, and those that only it has.
    *
    * @throws OperatingError database_replaced if it has events that the other regions cannot take
    */
@@ -232,11 +237,11 @@ export class JoinCommand {
    * @throws OperatingError database_replaced if two other regions have different events under the same numbers
    */
   private async requireOneBranch(responses: DatabaseResponses): Promise<void> {
-    const copies = new Map<string, Map<string, DatabaseResponse['streams'][number]>>();
+    const byStream = new Map<string, Map<string, DatabaseResponse['streams'][number]>>();
     for (const [region, { streams }] of responses)
       for (const stream of streams.filter(({ seq }) => seq > 0))
-        getOrPut(copies, streamKey(stream.shard, stream.actor), () => new Map()).set(region, stream);
-    for (const byRegion of copies.values()) {
+        getOrPut(byStream, streamKey(stream.shard, stream.actor), () => new Map()).set(region, stream);
+    for (const byRegion of byStream.values()) {
       const [first, ...shorter] = [...byRegion].sort(([, a], [, b]) => b.seq - a.seq);
       if (!first) continue;
       const [longest, head] = first;
@@ -289,7 +294,7 @@ export class JoinCommand {
     const { clock, database, identity } = this.parts;
     const [writer] = await Promise.all([findWriter(this.parts, watchedMillis), sleep(clock, watchedMillis)]);
     if (writer) {
-      const detail = `the Kafka cluster of ${writer.cluster} gets new records of ${writer.actor}: the earlier database of ${identity.region} is in use. If it belongs to this system, switch its server off first. If it belongs to another one, start this system anew with its own ATOLL_SYSTEM`;
+      const detail = `the Kafka cluster of ${writer.cluster} gets new records of ${writer.actor}: the earlier database of ${identity.region} is in use. If it belongs to this deployment, switch its server off first. If it belongs to another one, start this deployment anew with its own ATOLL_DEPLOYMENT`;
       throw new OperatingError('precondition_failed', detail);
     }
     for (const [region, { renewals, renewalsAgeMillis = 0 }] of await this.askAll()) {

@@ -36,7 +36,7 @@ async function seatIn(world: MemoryWorld, region: string): Promise<unknown> {
 }
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
-  world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`);
+  world.clock.until(() => world.region(region).rejection === undefined, `${region} has joined`);
 
 describe('a region that returns to a snapshot', () => {
   it('fetches its own lost events from the others, and continues under another actor', async () => {
@@ -106,7 +106,7 @@ describe('a region that returns to a snapshot', () => {
     const restored = promisesOfEu();
     await world.clock.advance(30_000);
     expect(promisesOfEu()).toEqual(restored);
-    expect(world.region('eu').refusal?.message).toContain('us');
+    expect(world.region('eu').rejection?.message).toContain('us');
     world.links.reconnect('us', ['eu', 'ap']);
     await joined(world, 'eu');
     for (const region of regions) expect(await seatIn(world, region)).toBe('sold');
@@ -124,7 +124,7 @@ describe('a region that returns to a snapshot', () => {
     await world.clock.advance(500);
     await expect(likesIn(world, 'eu', '49')).rejects.toMatchObject({
       code: 'unavailable',
-      message: expect.stringMatching(/it lacks 5\d events/) as string,
+      message: expect.stringMatching(/it is missing 5\d events/) as string,
     });
     for (const resume of resumes) resume();
     await joined(world, 'eu');
@@ -194,10 +194,10 @@ it('a session that has seen lost writes learns of them once, in every region', a
       world.run(
         world.region(region).read({ type: 'likes', id: 'a' }, { maxWaitMillis: 500, session: token }),
       );
-    const refused = await read(session).catch((error: unknown) => error as OperatingError);
-    expect(refused).toMatchObject({ code: 'session_lost_writes' });
-    const { members } = refused as OperatingError;
-    expect((await read(String(members.session))).value?.['count']).toBe(1);
+    const rejected = await read(session).catch((error: unknown) => error as OperatingError);
+    expect(rejected).toMatchObject({ code: 'session_lost_writes' });
+    const { properties } = rejected as OperatingError;
+    expect((await read(String(properties.session))).value?.['count']).toBe(1);
   }
 });
 
@@ -260,7 +260,7 @@ it('an earlier database that still runs changes nothing in the other regions', a
 });
 
 describe('an earlier database that still responds', () => {
-  /** us leads and is cut off. ap and the new database of eu sell the seat. Then only the earlier database of eu reaches us. */
+  /** us leads and is partitioned. ap and the new database of eu sell the seat. Then only the earlier database of eu reaches us. */
   async function soldWithoutUs() {
     const world = await started({ shards: 1 });
     await book(world, 'us', 'free');

@@ -12,9 +12,13 @@ import {
 } from '@atoll/core/lifecycle/join-state.js';
 import type { JoinProgress } from '@atoll/core/lifecycle/region-state.js';
 import { removedByAll } from '@atoll/core/lifecycle/removals.js';
-import { storedLostEvents, type Succession } from '@atoll/core/lifecycle/shard-actors.js';
+import { storedLostEvents, type ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ShardReport } from '@atoll/core/lifecycle/shard-report.js';
-import { earlierActors, endEarlierStreams, learnFromReports } from '@atoll/core/lifecycle/successions.js';
+import {
+  earlierActors,
+  endEarlierStreams,
+  learnFromReports,
+} from '@atoll/core/lifecycle/replacement-records.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { KnownMemberships } from '../consensus/known-memberships.js';
 import type { LeaderTracker } from '../consensus/leader-tracker.js';
@@ -22,7 +26,7 @@ import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
-import { signSuccession } from '../protocol/succession.js';
+import { signReplacementRecord } from '../protocol/replacement-record.js';
 import type { AcceptedActors } from '../replication/accepted-actors.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
@@ -30,7 +34,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { noteJoinFact, settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
 import type { ActorChanges } from './actor-changes.js';
 import type { KafkaBacklog } from './kafka-backlog.js';
-import { isValidSuccession } from './successions.js';
+import { isValidReplacementRecord } from './replacement-records.js';
 
 export interface JoiningParts {
   readonly workQueue: WorkQueue;
@@ -50,7 +54,7 @@ export interface JoiningParts {
 /** One pass through the steps. */
 interface Round {
   /** What the requests of the round claim. */
-  readonly claim: Succession;
+  readonly claim: ReplacementRecord;
   /** The number of a membership that was decided before the requests, so that the responses include its record. */
   readonly membership: number;
   /** When the step `accept` ended (monotonic clock). */
@@ -114,7 +118,7 @@ export class Joining {
     return { step, waitsFor: [...new Set(regions)].sort(), missing: this.missing, isPartial, lostEvent };
   }
 
-  /** Number of events that the other regions have and this process lacks, in its own shards. */
+  /** Number of events that the other regions have and this process is missing, in its own shards. */
   get missing(): number {
     let missing = 0;
     for (const state of this.running.keys()) {
@@ -151,7 +155,7 @@ export class Joining {
     const { identity, progress } = this.context;
     const { actor } = identity;
     const round: Round = {
-      claim: signSuccession({ actor, replaces: earlierActors(state, actor) }, this.context),
+      claim: signReplacementRecord({ actor, replaces: earlierActors(state, actor) }, this.context),
       membership: state.strong.consensus.promised.membership,
       respondedMillis: -Infinity,
     };
@@ -175,7 +179,7 @@ export class Joining {
       case 'accept':
         return this.askAll(state, round);
       case 'read-kafka':
-        return { kind: 'kafka-checked', isRead: kafkaBacklog.isReadForSuccession(state, claim) };
+        return { kind: 'kafka-checked', isRead: kafkaBacklog.isReadForReplacement(state, claim) };
       case 'fetch':
         for (const [region, { stored }] of reports) antiEntropy.fetchUpTo(region, state.shard, stored);
         await this.untilCovered(state, storedVector, round);
@@ -211,11 +215,13 @@ export class Joining {
     const { actorChanges, kafkaBacklog, peerTracker, requests } = this.parts;
     const { claim } = round;
     const { shard, joinState } = state;
-    const request = { kind: 'join', shard, succession: claim, lastSeqs: joinState.ends } as const;
+    const request = { kind: 'join', shard, replacementRecord: claim, lastSeqs: joinState.ends } as const;
     const reports = new Map<string, ShardReport>();
     await requests.all(request, { kind: 'joined', millisMax: requestMillisMax }, (from, response) => {
-      const successions = response.successions.filter((one) => isValidSuccession(one, this.context));
-      if (regionOf(response.actor) === from) reports.set(from, { ...response, successions });
+      const replacementRecords = response.replacementRecords.filter((one) =>
+        isValidReplacementRecord(one, this.context),
+      );
+      if (regionOf(response.actor) === from) reports.set(from, { ...response, replacementRecords });
       return false;
     });
     this.parts.acceptedActors.reported(state, reports);
@@ -260,7 +266,7 @@ export class Joining {
   private async applyNextMembership(state: ShardState, decided: number): Promise<JoinFact> {
     const { leaders, memberships } = this.parts;
     const known: JoinFact = { kind: 'membership-known' };
-    if (state.shard !== memberships.systemShard || decided <= memberships.latest.number) return known;
+    if (state.shard !== memberships.membershipShard || decided <= memberships.latest.number) return known;
     // The region stores what all others stored, so its log has every event that was decided then.
     const record = await memberships.nextRecord(state, leaders.ackOf(state).position);
     // Afterwards, because a record may have been applied meanwhile.

@@ -1,6 +1,6 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { receives } from '@atoll/core/lifecycle/join-state.js';
-import type { Succession } from '@atoll/core/lifecycle/shard-actors.js';
+import type { ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
@@ -26,7 +26,7 @@ const kafkaMillisMin = 1_000;
 const kafkaMillisMax = 10_000;
 
 /**
- * Says whether a shard has stored everything that the local Kafka cluster had when a succession or a removal began (PROTOCOL §9).
+ * Says whether a shard has stored everything that the local Kafka cluster had when a replacement or a removal began (PROTOCOL §9).
  * Events that only this cluster has would be lost otherwise. The first question marks the beginning; the caller repeats it.
  */
 export class KafkaBacklog {
@@ -39,7 +39,7 @@ export class KafkaBacklog {
   ) {}
 
   /** True at once for the first database of a region. */
-  isReadForSuccession(state: ShardState, { actor, replaces }: Succession): boolean {
+  isReadForReplacement(state: ShardState, { actor, replaces }: ReplacementRecord): boolean {
     return replaces.length === 0 || this.isRead(state, this.readingOf(state, actor));
   }
 

@@ -2,7 +2,7 @@ import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EventLog } from '../ports/event-log.js';
-import type { LastDeleted } from '../ports/retention-log.js';
+import type { LastCompacted } from '../ports/retention-log.js';
 import { actorsMax, type DatabaseResponse } from '../protocol/messages.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -11,10 +11,10 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { streamKey } from '../runtime/stream-key.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 import type { ShardRemovals } from './shard-removals.js';
-import type { Successions } from './successions.js';
+import type { ReplacementRecords } from './replacement-records.js';
 
 export interface LifecycleHandlersParts {
-  readonly successions: Pick<Successions, 'handle'>;
+  readonly replacementRecords: Pick<ReplacementRecords, 'handle'>;
   readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf' | 'renewalsAgeMillis'>;
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
@@ -23,7 +23,7 @@ export interface LifecycleHandlersParts {
 /** The requests of regions that check their database, join, or remove another region. */
 export function lifecycleHandlers(
   { log }: RegionContext,
-  { successions, shardRemovals, peerTracker, lifecycle }: LifecycleHandlersParts,
+  { replacementRecords, shardRemovals, peerTracker, lifecycle }: LifecycleHandlersParts,
 ) {
   return {
     database: {
@@ -33,12 +33,13 @@ export function lifecycleHandlers(
       },
     },
     join: {
-      authorize({ succession }, region) {
-        const owner = regionOf(succession.actor);
+      authorize({ replacementRecord }, region) {
+        const owner = regionOf(replacementRecord.actor);
         if (owner !== region)
           throw new OperatingError('permission_denied', `only region '${owner}' can ask for its database`);
       },
-      execute: ({ succession, lastSeqs }, state) => successions.handle(state, succession, lastSeqs),
+      execute: ({ replacementRecord, lastSeqs }, state) =>
+        replacementRecords.handle(state, replacementRecord, lastSeqs),
     },
     remove: {
       action: ({ shard, region }) => ({ action: 'RemoveRegion', target: { shard, removed: region } }),
@@ -61,7 +62,7 @@ async function databaseOf(
   peerTracker: LifecycleHandlersParts['peerTracker'],
 ): Promise<DatabaseResponse> {
   const owners = await log.owners();
-  const deleted = lastOfStreams(await log.lastDeleted());
+  const compacted = lastOfStreams(await log.lastCompacted());
   const endedIn = new Map(owners.map(({ shard, actors }) => [shard, actors.lastSeqs]));
   const streams = [...(await log.cursors())].flatMap(([shard, rows]) => {
     const stored = new Map(rows.map(({ actor, stored: seq, hash }) => [actor, { seq, hash }]));
@@ -75,9 +76,11 @@ async function databaseOf(
       })
       .filter(({ seq, end }) => seq > 0 || end !== undefined);
   });
-  const accepted = owners.flatMap((owner) => owner.actors.successions.get(region) ?? []);
+  const accepted = owners.flatMap((owner) => owner.actors.replacementRecords.get(region) ?? []);
   // Each shard accepts for itself, so some may not have accepted the latest one yet.
-  const succession = accepted.find((one) => !accepted.some(({ replaces }) => replaces.includes(one.actor)));
+  const replacementRecord = accepted.find(
+    (one) => !accepted.some(({ replaces }) => replaces.includes(one.actor)),
+  );
   const renewals = peerTracker.renewalsOf(region);
   const removed = new Map<string, Set<Actor>>();
   for (const { actors } of owners)
@@ -88,18 +91,18 @@ async function databaseOf(
   return {
     kind: 'database',
     ...(owners.some(({ actors }) => !actors.isJoined) && { isJoining: true }),
-    ...(deleted.length > 0 && { deleted }),
+    ...(compacted.length > 0 && { compacted }),
     streams,
     renewals,
     ...(renewals && { renewalsAgeMillis: peerTracker.renewalsAgeMillis(region) }),
-    succession,
+    replacementRecord,
     // A faulty region can have named more databases than a response may have.
     removed: [...removed].map(([one, actors]) => [one, [...actors].slice(0, actorsMax)]),
   };
 }
 
-/** The last deleted event of each stream, of any type. */
-function lastOfStreams(rows: readonly LastDeleted[]) {
+/** The last compacted event of each stream, of any type. */
+function lastOfStreams(rows: readonly LastCompacted[]) {
   const ascending = rows.map(({ shard, dot }) => ({ shard, ...dot })).sort((a, b) => a.seq - b.seq);
   return [...new Map(ascending.map((last) => [streamKey(last.shard, last.actor), last])).values()];
 }

@@ -2,7 +2,7 @@ import { formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import { lastDeletedVector } from '../ports/retention-log.js';
+import { lastCompactedVector } from '../ports/retention-log.js';
 import type { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -10,7 +10,7 @@ import type { ShardState } from '../shard/shard-state.js';
 
 export interface LostCommitsParts {
   readonly proofs: Pick<OriginProofs, 'isProven'>;
-  /** Called once, with the event that the database lacks. */
+  /** Called once, with the event that the database is missing. */
   readonly onLoss: (loss: string) => void;
 }
 
@@ -88,8 +88,8 @@ export class LostCommits {
     if (theirs === undefined) return undefined;
     const own = await this.hashHere(shard, dot);
     if (own !== undefined) return theirs === own;
-    // Only events that every region had applied are deleted.
-    return includes(lastDeletedVector(await this.context.log.lastDeleted(shard)), dot);
+    // Only events that every region had applied are compacted.
+    return includes(lastCompactedVector(await this.context.log.lastCompacted(shard)), dot);
   }
 
   /** The hash of an event that another region stores, if it has the signature of the event's region. @throws PeerUnavailable */
@@ -122,6 +122,6 @@ export class LostCommits {
     if (this.isFound) return;
     this.isFound = true;
     const dot = formatDot({ actor: this.context.identity.actor, seq }, shard);
-    this.parts.onLoss(`its database lacks ${dot}, which region '${region}' has`);
+    this.parts.onLoss(`its database is missing ${dot}, which region '${region}' has`);
   }
 }

@@ -18,13 +18,13 @@ export interface OwnTopicsParts extends Signing, Pick<RegionContext, 'clock'> {
   readonly transport: Pick<Transport, 'lastOwnRecords' | 'lastControlRecord'>;
 }
 
-/** The last event of a record; `undefined` unless this region of this system has signed it. */
+/** The last event of a record; `undefined` unless this region of this deployment has signed it. */
 export function readOwnRecord({ value, proof }: IncomingRecord, signing: Signing): Event | undefined {
   const { identity, auth, hashing } = signing;
-  const { system, region } = identity;
-  const proofs = new OriginProofs({ system, region, auth, hashing });
+  const { deployment, region } = identity;
+  const proofs = new OriginProofs({ deployment, region, auth, hashing });
   const bytes = unpackEvents(value)?.at(-1);
-  if (!bytes || !proof || !proofs.isOfThisSystem(proof)) return undefined;
+  if (!bytes || !proof || !proofs.isOfThisDeployment(proof)) return undefined;
   if (!proofs.isProven(region, hashing.sha256Hex(bytes), proof)) return undefined;
   return decodeStoredEvent(hashing.fromUtf8(bytes) ?? '');
 }

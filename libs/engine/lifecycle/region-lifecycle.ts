@@ -35,13 +35,13 @@ export class RegionLifecycle {
     return this.current;
   }
 
-  /** The process takes part in nothing with this actor: the region has stopped, or copies a database. */
+  /** The process takes part in nothing with this actor: the region has stopped, or bootstraps its database. */
   get isStopped(): boolean {
-    return this.current.name === 'stopped' || this.current.name === 'copying';
+    return this.current.name === 'stopped' || this.current.name === 'bootstrapping';
   }
 
   /** Why the region does not serve; `undefined` if it does. */
-  get refusal(): OperatingError | undefined {
+  get rejection(): OperatingError | undefined {
     const { state } = this;
     if (state.name === 'serving') return undefined;
     return whyNotServing(this.context.identity.region, state, this.parts.joining.progress);
@@ -60,7 +60,7 @@ export class RegionLifecycle {
     const hasStopped = state.name === 'stopped' && before.name !== 'stopped';
     if (hasStopped) {
       telemetry.gauge('writes_failing', 1);
-      telemetry.log('error', this.refusal?.message ?? state.loss, { actor: identity.actor });
+      telemetry.log('error', this.rejection?.message ?? state.loss, { actor: identity.actor });
     }
     if (hasStopped || (state.check && !before.check)) this.needsGuard.notify();
     return action;

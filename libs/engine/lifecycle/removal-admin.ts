@@ -22,7 +22,7 @@ export class RemovalAdmin {
   ) {}
 
   /**
-   * Removes a region, as far as this one is concerned. The request can be repeated.
+   * Removes a region, as far as this one is concerned. The request can be retried.
    *
    * @throws OperatingError invalid_request; precondition_failed if the region runs; unavailable if that is not known, or not all shards have removed it
    */
@@ -71,7 +71,7 @@ export class RemovalAdmin {
     const removals = (await log.owners()).map(({ actors }) => actors.removed.get(region));
     const isBegun = removals.every((removal) => removal !== undefined);
     const isComplete = removals.every((removal) => removal?.isComplete === true);
-    return { state: isComplete ? 'removed' : isBegun ? 'removing' : 'member', isApplied: apply };
+    return { state: isComplete ? 'removed' : isBegun ? 'removing' : 'not_removed', isApplied: apply };
   }
 
   private async actorsOf(region: string): Promise<readonly Actor[]> {

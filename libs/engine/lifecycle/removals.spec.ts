@@ -49,7 +49,7 @@ async function loseDatabase(
 }
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
-  world.clock.until(() => world.region(region).refusal === undefined, `${region} has joined`);
+  world.clock.until(() => world.region(region).rejection === undefined, `${region} has joined`);
 
 /** A session token names only events that are not stable. */
 async function unstableActors(world: MemoryWorld, region: string): Promise<readonly string[]> {
@@ -63,7 +63,7 @@ it('the others have everything that is left of a removed region, and continue wi
   await world.clock.advance(1_000);
   await expect(remove(world, 'us')).rejects.toMatchObject({ code: 'precondition_failed' });
   await destroyed(world);
-  expect(await remove(world, 'us', false)).toEqual({ state: 'member', isApplied: false });
+  expect(await remove(world, 'us', false)).toEqual({ state: 'not_removed', isApplied: false });
   expect(await remove(world, 'us')).toEqual({ state: 'removing', isApplied: true });
   expect(await remove(world, 'ap')).toMatchObject({ isApplied: true });
   for (const region of ['us', 'ap']) {
@@ -89,7 +89,7 @@ it('a region that loses its database before or after the removal joins without t
   await destroyed(world);
   await loseDatabase(world, 'us', 'us~2', ['us~1']);
   await world.clock.advance(20_000);
-  expect(world.region('us').refusal?.message).toContain('eu');
+  expect(world.region('us').rejection?.message).toContain('eu');
   await remove(world, 'ap');
   await expect(joined(world, 'us')).resolves.toBeUndefined();
   for (const region of ['us', 'ap']) await isRemoved(world, region);
@@ -127,5 +127,5 @@ it('a database that was removed while it joined is not accepted', async () => {
   await remove(world, 'us');
   world.links.healAll();
   await world.clock.advance(20_000);
-  expect(world.region('eu').refusal?.message).toContain('accepted by: us');
+  expect(world.region('eu').rejection?.message).toContain('accepted by: us');
 });

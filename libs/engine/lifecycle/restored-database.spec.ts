@@ -26,14 +26,14 @@ async function book(world: MemoryWorld, region: string): Promise<void> {
 
 async function stop(world: MemoryWorld, region: string): Promise<void> {
   await world.run(world.guarded(region).stop());
-  for (const member of world.network.of(region)) member.crash();
+  for (const peers of world.network.of(region)) peers.crash();
 }
 
 const stateOf = (world: MemoryWorld, region: string): string => world.region(region).standing().state;
 const reaches = (world: MemoryWorld, region: string, state: string): Promise<void> =>
   world.clock.until(() => stateOf(world, region) === state, `${region} is ${state}`);
 
-describe('a region that is restored while its Kafka is down and one region is cut off', () => {
+describe('a region that is restored while its Kafka is down and one region is partitioned', () => {
   async function restored(): Promise<MemoryWorld> {
     const world = await started();
     await stop(world, 'ap');
@@ -175,7 +175,7 @@ it('a process that kept running reads nothing from a database that is not checke
   const world = await started();
   const database = world.databases.get('eu')!.restartServer();
   await expect(likesIn(world, 'eu', 'not-in-memory')).rejects.toThrow(
-    'checking that its database lacks no commits',
+    'checking that its database has lost no commits',
   );
   await world.clock.until(() => database.isServerChecked, 'the database is checked');
   expect(await likesIn(world, 'eu', 'not-in-memory')).toBeUndefined();

@@ -8,7 +8,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { ActorChanges } from './actor-changes.js';
 import type { KafkaBacklog } from './kafka-backlog.js';
-import { joinResponse } from './successions.js';
+import { joinResponse } from './replacement-records.js';
 
 export interface ShardRemovalsParts {
   readonly actorChanges: ActorChanges;
@@ -24,7 +24,7 @@ export class ShardRemovals {
   ) {}
 
   /**
-   * An operator has removed a region (`atoll region remove`). The request is repeated until it is accepted.
+   * An operator has removed a region (`atoll region remove`). The request is retried until it is accepted.
    *
    * @param known the databases of the region, as far as other shards and heartbeats show them
    */

@@ -2,7 +2,7 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { FairShare } from './fair-share.js';
 
-/** Takes one by one until the client is refused. */
+/** Takes one by one until the client is rejected. */
 function fill(share: FairShare, client: string): number {
   let taken = 0;
   while (share.take(client)) taken += 1;

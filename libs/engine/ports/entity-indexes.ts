@@ -63,7 +63,7 @@ export interface IndexPage {
 export interface EntityIndexes {
   /**
    * Stores the definitions that are new, and notes that all of them are declared now. It does not wait long for other
-   * transactions: a new definition may stay unstored, and the caller repeats the call.
+   * transactions: a new definition may stay unstored, and the caller retries the call.
    */
   declareIndexes(indexes: readonly IndexDefinition[]): Promise<void>;
   /**

@@ -10,12 +10,12 @@ import type { EntityIndexes } from './entity-indexes.js';
 import type { EntityRow, FoundState, ListedRow } from './entity-row.js';
 import type { RetentionLog } from './retention-log.js';
 import type { VerificationLog } from './verification.js';
-import type { CopySource } from './region-database.js';
+import type { BootstrapSource } from './region-database.js';
 
 /** Identity of this region's database, fixed when the database was created. */
 export interface RegionIdentity {
-  /** The name of the system to which the region belongs. */
-  readonly system: string;
+  /** The name of the deployment to which the region belongs. */
+  readonly deployment: string;
   readonly region: string;
   /** Under this name the region numbers its events. */
   readonly actor: Actor;
@@ -61,7 +61,7 @@ export type StateRow = Omit<EntityRow, 'value'>;
 
 /**
  * The state of an entity after its oldest events, so that it can be rebuilt without them. It can be deleted at any time:
- * the base of the entity and the events above it remain.
+ * the base snapshot of the entity and the events above it remain.
  */
 export interface CheckpointRow extends StateRow {
   /** Number of events in the state. */
@@ -205,16 +205,16 @@ export interface ProcessRow {
 }
 
 /** The batch was not committed, and the same rows would fail again, for example because of a unique key. */
-export class CommitRefused extends Error {
-  override readonly name = 'CommitRefused';
+export class CommitRejected extends Error {
+  override readonly name = 'CommitRejected';
 }
 /** The batch may or may not have been committed: the connection was lost or timed out. */
 export class CommitUnknown extends Error {
   override readonly name = 'CommitUnknown';
 }
 /** The database rejected a read, possibly because of a single row. Each row may succeed when read alone. */
-export class ReadRefused extends Error {
-  override readonly name = 'ReadRefused';
+export class ReadRejected extends Error {
+  override readonly name = 'ReadRejected';
 }
 /** The database cannot be reached or reports an operating error. The call has written nothing. */
 export class LogUnavailable extends Error {
@@ -225,12 +225,12 @@ export class CommitTimedOut extends LogUnavailable {
   override readonly name = 'CommitTimedOut';
 }
 
-/** The server has started, and its database may lack commits (PROTOCOL §9). No entity is read from it until that is checked. */
+/** The server has started, and its database may be missing commits (PROTOCOL §9). No entity is read from it until that is checked. */
 export class ServerUnchecked extends LogUnavailable {
   override readonly name = 'ServerUnchecked';
 
   constructor() {
-    super('Postgres has started, and the region is checking that its database lacks no commits');
+    super('Postgres has started, and the region is checking that its database has lost no commits');
   }
 }
 
@@ -301,7 +301,7 @@ export interface ArrivalPage {
  */
 export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
   readonly identity: RegionIdentity;
-  readonly copySource: CopySource;
+  readonly bootstrapSource: BootstrapSource;
 
   /**
    * Takes a shard whose lease has expired by the database's clock, or that this process owns already.
@@ -363,7 +363,7 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
    * `fenced`.
    *
    * @param isAllOrNone whether the parts depend on each other. If one fence does not match, all parts are left out.
-   * @throws CommitRefused, CommitTimedOut, CommitUnknown, LogUnavailable
+   * @throws CommitRejected, CommitTimedOut, CommitUnknown, LogUnavailable
    */
   commit(
     shards: readonly ShardCommit[],
@@ -371,7 +371,7 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
   ): Promise<{ readonly fenced: readonly number[] }>;
 
   /**
-   * Reads the entity states and mutation records that a batch needs and memory lacks, in one round trip.
+   * Reads the entity states and mutation records that a batch needs and that are not in memory, in one round trip.
    * Entities that were never written are absent from the result.
    */
   prepare(wanted: BatchRead): Promise<BatchRows>;
@@ -380,7 +380,7 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
    * The first of the entities, in their order, from one snapshot. The list ends with the state that reaches `bytesMax` together with
    * those before it.
    *
-   * @throws ReadRefused, LogUnavailable
+   * @throws ReadRejected, LogUnavailable
    */
   states(entities: readonly EntityRef[], bytesMax: number): Promise<readonly FoundState[]>;
 
@@ -402,14 +402,14 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
   checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined>;
   /** Replaces the entity's checkpoint, unless that has more events, or a start of the server is not checked yet. */
   saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
-  /** For people: the stored events of an entity that `above` does not include, also discarded ones, the latest arrival first. */
+  /** For users: the stored events of an entity that `above` does not include, also discarded ones, the latest arrival first. */
   entityHistory(
     entity: EntityRef,
     shard: number,
     page: ArrivalPage,
     above?: VersionVector,
   ): Promise<readonly ArrivedEvent[]>;
-  /** Committed events of one actor in one shard, in order. Deleted ones leave gaps. */
+  /** Committed events of one actor in one shard, in order. Compacted ones leave gaps. */
   range(range: EventRange): Promise<readonly StoredEvent[]>;
   /** The same as encoded bytes, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */
   rangeBytes(range: EventRange): Promise<readonly EventBytes[]>;

@@ -44,7 +44,7 @@ export const memoryShares = {
 /** Memory of a request in progress, with its connection and without its body. */
 export const requestMemoryBytes = 16 * 1024;
 
-/** The program itself, and the limits that do not depend on the memory. */
+/** The code itself, and the limits that do not depend on the memory. */
 const reservedHeapBytes = 96 * mebibyte;
 /** The remainder of the heap is for batches, responses and garbage. */
 const dividedShareOfHeap = 0.8;
@@ -132,15 +132,15 @@ const fixedLimits = {
   publishConnections: 16,
   /**
    * Actors of one region that were not replaced or removed. A region that writes under more, or names more actors than all
-   * regions can have, is faulty: these heartbeats and events are refused.
+   * regions can have, is faulty: these heartbeats and events are rejected.
    */
   actorsPerRegionMax: 16,
   /** Events in one response when a region fetches missing events from another. */
   fetchEventsMax: 1000,
   /** Bytes in one response when a region fetches missing events from another. */
   fetchBytesMax: 2 * mebibyte,
-  /** Rows in one response when a region copies the database of another. Twice as much must fit into a message. */
-  copyPageBytesMax: 4 * mebibyte,
+  /** Rows in one response when a region bootstraps its database from another. Twice as much must fit into a message. */
+  bootstrapPageBytesMax: 4 * mebibyte,
   /** A longer session token is replaced by one that covers all events stored in the region (PROTOCOL §7). */
   sessionTokenBytesMax: 2048,
   /** Cache of verified session tokens. The value holds the tokens of a few thousand active clients. */
@@ -222,11 +222,11 @@ export const timingDefault = {
   verifyMillis: 0,
   /** Interval at which expired mutation records are deleted. */
   mutationLogCleanMillis: 60_000,
-  /** A day of `historyDays`. Only tests shorten it, and at least 5 marks must fit into the history (PROTOCOL §16). */
+  /** A day of `historyDays`. Only tests shorten it, and at least 5 watermarks must fit into the history (PROTOCOL §16). */
   historyDayMillis: 24 * 3_600_000,
-  /** Least time between two marks of a shard. */
-  markMillis: 3_600_000,
-  /** Interval at which marks are made and old events are deleted, if it is time for that. */
+  /** Least time between two watermarks of a shard. */
+  watermarkMillis: 3_600_000,
+  /** Interval at which watermarks are made and the log is compacted, if it is time for that. */
   retentionCheckMillis: 60_000,
   /**
    * Election timeout: a region campaigns when it has not received anything from the leader for one to two

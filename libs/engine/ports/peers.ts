@@ -12,7 +12,7 @@ export interface ShardHeartbeat {
   readonly applied: VersionVector;
   /** Sequence number of the last event that the sender's region created. */
   readonly lastSeq: number;
-  /** The database of the sender has not joined yet: it may lack what the region had reported before (PROTOCOL §9). */
+  /** The database of the sender has not joined yet: it may be missing what the region had reported before (PROTOCOL §9). */
   readonly isJoining?: boolean;
 }
 
@@ -90,14 +90,14 @@ export interface Ack {
   readonly actor: Actor;
   readonly stored: number;
 }
-/** A region requests escrow for a bounded counter from another one. A repeated request transfers nothing twice. */
+/** A region requests escrow for a bounded counter from another one. A retried request transfers nothing twice. */
 export interface EscrowRequest {
   readonly entity: EntityRef;
   readonly field: string;
   readonly side: EscrowSide;
   /** Actor of the requesting region. */
   readonly to: Actor;
-  /** Units that the requester needs now. The other region transfers all of them or refuses. */
+  /** Units that the requester needs now. The other region transfers all of them or none. */
   readonly need: number;
   /** Units that the requester would like to have. Beyond `need`, the other region keeps half of its escrow. */
   readonly want: number;
@@ -105,9 +105,9 @@ export interface EscrowRequest {
   readonly mutationId: string;
 }
 
-/** The event that made the transfer, or the reason for a refusal. */
+/** The event that made the transfer, or the reason for a rejection. */
 export type EscrowResponse =
-  { readonly kind: 'granted'; readonly dot: Dot } | { readonly kind: 'refused'; readonly reason: ErrorCode };
+  { readonly kind: 'granted'; readonly dot: Dot } | { readonly kind: 'rejected'; readonly reason: ErrorCode };
 
 /** The region or process cannot be reached at the moment. */
 export class PeerUnavailable extends Error {
@@ -126,7 +126,7 @@ export interface ProvenEvents {
  * Other regions, over authenticated gRPC. Stored events can name a region that is not configured any more: calls to it fail
  * with `PeerUnavailable`, and what is sent to it is dropped.
  *
- * An address may be a balancer: each call can reach another process, and what is sent reaches only one of them.
+ * An address may be a load balancer: each call can reach another process, and what is sent reaches only one of them.
  */
 export interface Peers extends ConsensusPeers {
   /** All other regions. */
@@ -141,7 +141,7 @@ export interface Peers extends ConsensusPeers {
   fetch(region: string, range: EventRange): Promise<ProvenEvents>;
   /**
    * Sends the request to any process of that region. After an error it is unknown whether the transfer was
-   * made; repeat the same request.
+   * made; retry the same request.
    *
    * @throws PeerUnavailable
    */

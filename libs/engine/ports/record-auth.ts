@@ -29,7 +29,7 @@ export interface Hashing {
   fromBase64Url(text: string): Uint8Array | undefined;
 }
 
-/** Source of randomness. The simulation passes a seeded one, so that a run can be repeated. */
+/** Source of randomness. The simulation passes a seeded one, so that a run can be reproduced. */
 export interface Random {
   /** A new mutation id, `region.uuidv7`, for a command that has none. */
   mutationId(region: string, wallMillis: number): string;

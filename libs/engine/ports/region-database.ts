@@ -1,5 +1,5 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
-import type { CopyProgress, Snapshot, StreamHead } from '@atoll/core/lifecycle/copy-progress.js';
+import type { BootstrapProgress, Snapshot, StreamHead } from '@atoll/core/lifecycle/bootstrap-progress.js';
 
 /** What the database of a region says about itself. */
 export interface DatabaseState {
@@ -15,17 +15,17 @@ export interface DatabaseState {
   readonly renewals: number;
   /** Why the region cannot continue with this database. */
   readonly loss: string | undefined;
-  /** See `CopyTarget`. */
-  readonly isCopying: boolean;
+  /** See `BootstrapTarget`. */
+  readonly isBootstrapping: boolean;
 }
 
 /** Decides which database a region uses. All methods throw `LogUnavailable`. */
 export interface RegionDatabase {
-  readonly copy: CopyTarget;
+  readonly bootstrap: BootstrapTarget;
   /** Reads the state over a new connection. */
   read(): Promise<DatabaseState>;
   /**
-   * The database lacks no commits, and its server was started at `serverStart`.
+   * The database has lost no commits, and its server was started at `serverStart`.
    *
    * @param isConfirmed it also replaces no earlier database
    * @param skippedEpochs added to the counter of the promised epoch of each shard that has one, unless this start was confirmed before
@@ -37,14 +37,14 @@ export interface RegionDatabase {
    * Gives the database a new actor, which has to join in all shards. The processes that use it stop.
    *
    * @param replaces all earlier actors of the region
-   * @returns `false` if the region uses another actor by now, or the database copies
+   * @returns `false` if the region uses another actor by now, or the database is being bootstrapped
    */
   replaceActor(replaces: readonly Actor[]): Promise<boolean>;
 }
 
-/** What one step of a copy stores, in one transaction. */
-export interface CopyStep {
-  readonly progress: CopyProgress;
+/** What one step of a bootstrap stores, in one transaction. */
+export interface BootstrapStep {
+  readonly progress: BootstrapProgress;
   /** Deletes what earlier steps have stored: the pages of tables, or also the events. */
   readonly discards?: 'tables' | 'all';
   /** Each from `EventRows`. `proof` becomes that of its last event. */
@@ -53,20 +53,20 @@ export interface CopyStep {
   readonly tables?: string;
 }
 
-/** An empty database that copies another one. Any process can do the next step. All methods throw `LogUnavailable`. */
-export interface CopyTarget {
+/** An empty database that is bootstrapped from another one. Any process can do the next step. All methods throw `LogUnavailable`. */
+export interface BootstrapTarget {
   /**
    * From now on no process takes a shard over or commits, and the region counts as stopped.
    *
-   * @returns `false` if the database stores events, or copies already
+   * @returns `false` if the database stores events, or its bootstrap has begun
    */
-  begin(progress: CopyProgress): Promise<boolean>;
-  /** `steps` counts the stored steps. `undefined` if the database does not copy. */
-  read(): Promise<{ readonly steps: number; readonly progress: CopyProgress } | undefined>;
+  begin(progress: BootstrapProgress): Promise<boolean>;
+  /** `steps` counts the stored steps. `undefined` if no bootstrap has begun. */
+  read(): Promise<{ readonly steps: number; readonly progress: BootstrapProgress } | undefined>;
   /** @returns `false`, and stores nothing, unless exactly `steps` steps are stored */
-  store(steps: number, step: CopyStep): Promise<boolean>;
+  store(steps: number, step: BootstrapStep): Promise<boolean>;
   /**
-   * Makes the copy the database of this region, with a new actor. The processes that use it stop.
+   * Gives the bootstrapped database to this region, with a new actor. The processes that use it stop.
    *
    * @param replaces as for `replaceActor`. Absent: the database is new, and is checked as such
    * @returns `false` as `store` does
@@ -74,9 +74,9 @@ export interface CopyTarget {
   finish(steps: number, replaces: readonly Actor[] | undefined): Promise<boolean>;
 }
 
-/** A database that other regions copy. Only an adapter of the same format can read its rows. All methods throw `LogUnavailable`. */
-export interface CopySource {
-  /** Stands for the schema and the number of shards. */
+/** A database from which other regions bootstrap. Only an adapter of the same format can read its rows. All methods throw `LogUnavailable`. */
+export interface BootstrapSource {
+  /** Stands for the database schema and the number of shards. */
   readonly format: string;
   /**
    * Keeps the present state for a region, in place of an earlier one. All processes can read it. It ends with this process, with the
@@ -89,16 +89,19 @@ export interface CopySource {
    *
    * @returns `undefined` if the snapshot has ended
    */
-  read<T>(snapshot: string | undefined, work: (reader: CopyReader) => Promise<T>): Promise<T | undefined>;
+  read<T>(
+    snapshot: string | undefined,
+    work: (reader: BootstrapReader) => Promise<T>,
+  ): Promise<T | undefined>;
 }
 
-export interface CopyReader {
+export interface BootstrapReader {
   /** Of all streams with stored events, by shard. */
   heads(): Promise<readonly StreamHead[]>;
-  /** The events of a range that are not deleted. At least one, if there is any. */
+  /** The events of a range that are not compacted. At least one, if there is any. */
   events(range: CopiedRange): Promise<EventRows>;
   /**
-   * The next page of all other tables, and of the numbers of deleted events. Only from a snapshot. It has about `bytesMax`, or one row.
+   * The next page of all other tables, and of the numbers of compacted events. Only from a snapshot. It has about `bytesMax`, or one row.
    *
    * @param after `TableRows.next` of the page before
    */
@@ -121,7 +124,7 @@ export interface EventRows {
   readonly rows: string;
   readonly count: number;
   readonly bytes: number;
-  /** The hash of the event before the range, unless that is deleted. */
+  /** The hash of the event before the range, unless that is compacted. */
   readonly previousHash?: string | undefined;
 }
 

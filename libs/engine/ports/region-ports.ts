@@ -35,7 +35,7 @@ export interface RegionProcessConfig {
   readonly processId: string;
   /** gRPC address for other processes of the region. */
   readonly address: string;
-  /** `host:port` at which clients can reach this very process over HTTP. Absent: only through a balancer. */
+  /** `host:port` at which clients can reach this very process over HTTP. Absent: only through a load balancer. */
   readonly clientAddress?: string | undefined;
   /** The types that the code declares. */
   readonly types: EntityTypes;
@@ -44,10 +44,10 @@ export interface RegionProcessConfig {
   /** Regions that were closed. Their events are fetched from those that store them. */
   readonly closedRegions?: readonly string[];
   /**
-   * Initial members of strong shards. Must be the same in every region and never change; later changes are
-   * made through `changeStrongMembers`. Absent: all regions.
+   * Initial voters of strong shards. Must be the same in every region and never change; later changes are
+   * made through `changeVoters`. Absent: all regions.
    */
-  readonly strongMembers?: Memberships;
+  readonly voters?: Memberships;
   /** The region that leads strong shards whenever it can. Absent: leaders stay where they are. */
   readonly preferredLeader?: string | undefined;
   /** Absent: that of this build. */

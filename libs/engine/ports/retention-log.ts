@@ -8,34 +8,34 @@ export interface OwnedShard {
   readonly ownerEpoch: number;
 }
 
-/** A new base of an entity, which replaces its oldest events (PROTOCOL §16). */
-export interface BaseChange {
+/** A new base snapshot of an entity, which replaces its oldest events (PROTOCOL §16). */
+export interface BaseSnapshotChange {
   readonly entity: EntityRef;
   /** Canonical JSON. */
-  readonly base: string;
-  /** Number of events in the base. */
+  readonly baseSnapshot: string;
+  /** Number of events in the base snapshot. */
   readonly events: number;
-  /** Number of events in the base that it replaces; 0 for the first one. */
+  /** Number of events in the base snapshot that it replaces; 0 for the first one. */
   readonly eventsBefore: number;
-  /** The events in the base. */
+  /** The events in the base snapshot. */
   readonly upTo: VersionVector;
   /** Those of them that stay in the log. */
   readonly kept: readonly Dot[];
-  /** See `Base`. */
+  /** See `BaseSnapshot`. */
   readonly untilMillis: number;
 }
 
-/** The last event of a type in one stream that may be deleted. All later ones of the type are stored. */
-export interface LastDeleted {
+/** The last event of a type in one stream that may be compacted. All later ones of the type are stored. */
+export interface LastCompacted {
   readonly shard: number;
   readonly type: string;
   readonly dot: Dot;
-  /** The latest `untilMillis` of the bases that have raised it. */
+  /** The latest `untilMillis` of the base snapshots that have raised it. */
   readonly untilMillis: number;
 }
 
-/** The stored cursors of a shard, at a time when its previous mark was stable. */
-export interface Mark {
+/** The stored cursors of a shard, at a time when its previous watermark was stable. */
+export interface Watermark {
   readonly cursors: VersionVector;
   /** By the clock of the process that made it. Milliseconds since 1970. */
   readonly createdMillis: number;
@@ -57,19 +57,19 @@ export interface ErasureRow {
   readonly completedMillis: number | null;
 }
 
-/** The part of `EventLog` that deletes old events. Methods throw `LogUnavailable`, and `OperatingError` internal for a damaged mark or audit entry. */
+/** The part of `EventLog` that compacts the log. Methods throw `LogUnavailable`, and `OperatingError` internal for a damaged watermark or audit entry. */
 export interface RetentionLog {
-  /** As `EventLog.states`, for bases. `undefined` for an entity that has all its events. */
-  bases(entities: readonly EntityRef[], bytesMax: number): Promise<readonly (string | undefined)[]>;
+  /** As `EventLog.states`, for base snapshots. `undefined` for an entity that has all its events. */
+  baseSnapshots(entities: readonly EntityRef[], bytesMax: number): Promise<readonly (string | undefined)[]>;
   /**
-   * Stores bases of different entities. With each it deletes its events, the conflicts that they resolved, and a checkpoint that is not
-   * ahead of it, and raises the last deleted numbers. A change has no effect if the stored base is neither the earlier nor the new one.
+   * Stores base snapshots of different entities. With each it deletes its events, the conflicts that they resolved, and a checkpoint that is not
+   * ahead of it, and raises the last compacted numbers. A change has no effect if the stored base snapshot is neither the earlier nor the new one.
    *
-   * Very many events are deleted in several transactions, of which the first one stores the bases.
+   * Very many events are deleted in several transactions, of which the first one stores the base snapshots.
    *
    * @returns the number of deleted events
    */
-  deleteEvents(owner: OwnedShard, changes: readonly BaseChange[]): Promise<number>;
+  compactEvents(owner: OwnedShard, changes: readonly BaseSnapshotChange[]): Promise<number>;
   /** Deletes the discarded events of a type or of one entity within a vector. @returns their number */
   deleteDiscarded(
     owner: OwnedShard,
@@ -77,12 +77,12 @@ export interface RetentionLog {
     upTo: VersionVector,
   ): Promise<number>;
   /** Ordered by shard, actor and type. @param shard absent: of all shards */
-  lastDeleted(shard?: number): Promise<readonly LastDeleted[]>;
+  lastCompacted(shard?: number): Promise<readonly LastCompacted[]>;
 
-  /** @param ages 0 is the newest mark. @returns in their order; `undefined` where the shard has fewer marks */
-  marks(shard: number, ages: readonly number[]): Promise<readonly (Mark | undefined)[]>;
-  /** Adds the newest mark, and deletes those that are older than `ageMax` then. */
-  addMark(owner: OwnedShard, mark: Mark, ageMax: number): Promise<void>;
+  /** @param ages 0 is the newest watermark. @returns in their order; `undefined` where the shard has fewer watermarks */
+  watermarks(shard: number, ages: readonly number[]): Promise<readonly (Watermark | undefined)[]>;
+  /** Adds the newest watermark, and deletes those that are older than `ageMax` then. */
+  addWatermark(owner: OwnedShard, watermark: Watermark, ageMax: number): Promise<void>;
 
   /** The ids of the entities of a type that have stored events in a part of a stream, in id order. */
   entitiesIn(part: StreamPart, type: string): Promise<readonly string[]>;
@@ -98,6 +98,6 @@ export interface RetentionLog {
 }
 
 /** Above this vector, the streams of the rows have no gaps. @param rows of one shard */
-export function lastDeletedVector(rows: readonly LastDeleted[]): VersionVector {
+export function lastCompactedVector(rows: readonly LastCompacted[]): VersionVector {
   return rows.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
 }

@@ -12,7 +12,7 @@ import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { KeyRange } from '@atoll/core/entity/index-definition.js';
 import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
-import type { FormerMember, MemberChange, Membership } from '@atoll/core/consensus/membership.js';
+import type { FormerVoter, VoterChange, Membership } from '@atoll/core/consensus/membership.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
 import type {
   ArrivalPage,
@@ -33,7 +33,7 @@ import type {
 } from './verification.js';
 import type { DeploymentProblem } from './deployment-problems.js';
 import type { IndexProgress } from './entity-indexes.js';
-import type { ChangedPage, ChangedQuery, Moment } from './past.js';
+import type { ChangedPage, ChangedQuery, Moment } from './point-in-time.js';
 import type { ErasureRow } from './retention-log.js';
 import type { UnfinishedOperation } from './unfinished-operation.js';
 
@@ -69,7 +69,7 @@ export interface Command extends CommandPart {
   readonly mutationId?: string;
   /** Ids of the conflicts that this command resolves. */
   readonly resolves?: readonly string[];
-  /** The conflict of `resolves`. The command is refused if it would not resolve the conflict. */
+  /** The conflict of `resolves`. The command is rejected if it would not resolve the conflict. */
   readonly conflict?: ConflictSubject;
   /** Session token as the client sent it. */
   readonly session?: string;
@@ -192,7 +192,7 @@ export interface QueryOutcome {
   readonly count: number | undefined;
   /** Covers the session of the request, and every event that was applied when the page was read. */
   readonly session: string;
-  /** Upper bound on the age of anything that the page lacks, in whole milliseconds; `null` if unknown. */
+  /** Upper bound on the age of anything that the page is missing, in whole milliseconds; `null` if unknown. */
   readonly stalenessMillis: number | null;
 }
 
@@ -207,22 +207,22 @@ export interface ReadOutcome {
   /** `undefined` if the entity was never written or is deleted. */
   readonly value: JsonObject | undefined;
   readonly seen: VersionVector;
-  /** The states of the fields that have changes. Absent for strong reads and reads of the past. */
+  /** The states of the fields that have changes. Absent for strong reads and point-in-time reads. */
   readonly fields?: ReadonlyMap<string, unknown>;
-  /** The last erasure of each actor. Absent if there is none, and for strong reads and reads of the past. */
+  /** The last erasure of each actor. Absent if there is none, and for strong reads and point-in-time reads. */
   readonly erasures?: VersionVector | undefined;
   /** What the client knows after this read. */
   readonly after: SessionCursors;
   /** Session token that covers `after`. */
   readonly session: string;
   /**
-   * Ids of unresolved conflicts that need a decision by a person: of fields that keep concurrent values, and between a delete and
+   * Ids of unresolved conflicts that need a decision by a user: of fields that keep concurrent values, and between a delete and
    * an update that brought the entity back.
    */
   readonly openConflicts: readonly string[];
-  /** True if an event of the entity is quarantined, so that `value` lacks it. */
+  /** True if an event of the entity is quarantined, so that `value` does not have it. */
   readonly quarantined: boolean;
-  /** Upper bound on the age of anything that the value lacks, in whole milliseconds; `null` if unknown. */
+  /** Upper bound on the age of anything that the value is missing, in whole milliseconds; `null` if unknown. */
   readonly stalenessMillis: number | null;
   /** Epoch of the leader that answered. Strong reads only. */
   readonly epoch?: Epoch;
@@ -262,7 +262,7 @@ export type WriteState =
 export interface WriteStatus {
   readonly mutationId: string;
   readonly state: WriteState;
-  readonly copies: readonly { readonly dot: string; readonly region: string; readonly state: WriteState }[];
+  readonly attempts: readonly { readonly dot: string; readonly region: string; readonly state: WriteState }[];
   readonly entity: EntityRef;
   /** The note of the command, if it had one. */
   readonly note?: string;
@@ -275,14 +275,14 @@ export interface ErasureStatus extends ErasureRow {
 
 export interface RunningFeed {
   stop(): void;
-  /** Resolves with the position from which the feed delivers, before the first notice; rejects if the feed cannot start. */
+  /** Resolves with the position from which the feed delivers, before the first notification; rejects if the feed cannot start. */
   readonly started: Promise<string>;
   /** Rejects if the feed ends with an error. */
   readonly ended: Promise<void>;
 }
 
-export interface ChangeNotice {
-  /** A feed that resumes from here, in any region, continues after this notice. */
+export interface ChangeNotification {
+  /** A feed that resumes from here, in any region, continues after this notification. */
   readonly position: string;
   readonly entity: EntityRef;
   /** `undefined` after a delete. */
@@ -332,10 +332,10 @@ export interface StoppedStream {
   /** The first event that was not stored. */
   readonly dot: Dot;
   /**
-   * `fork`: the origin signed two different events for one dot. `refused`: the database refuses the event, or a bug keeps it
+   * `fork`: the origin signed two different events for one dot. `rejected`: the database rejects the event, or a bug keeps it
    * from being applied. `unreadable`: not even the place of the event in its stream can be read.
    */
-  readonly reason: 'fork' | 'refused' | 'unreadable';
+  readonly reason: 'fork' | 'rejected' | 'unreadable';
 }
 
 /** A difference between the histories of the regions that stops no stream (PROTOCOL §9). */
@@ -355,17 +355,17 @@ export interface JoinStatement {
   readonly notRestored?: boolean | undefined;
 }
 
-/** What a region lacks that has to join with its database (PROTOCOL §9). */
+/** What is missing in a region that has to join with its database (PROTOCOL §9). */
 export interface JoinReport {
   /**
-   * `stopped`: it waits for an operator, or for evidence. `removed`: it runs, but another region has removed it. `joining`: it fetches what it lacks,
+   * `stopped`: it waits for an operator, or for evidence. `removed`: it runs, but another region has removed it. `joining`: it fetches what it is missing,
    * or is about to. `joined`: it needs nothing.
    */
   readonly state: 'stopped' | 'removed' | 'joining' | 'joined';
   /** Whether the request has changed anything. */
   readonly isApplied: boolean;
   readonly reason: string | null;
-  /** Events of this region that others have and its database lacks, and the reverse. 0 unless the state was `stopped` or `removed`. */
+  /** Events of this region that others have and its database is missing, and the reverse. 0 unless the state was `stopped` or `removed`. */
   readonly missing: number;
   readonly onlyHere: number;
 }
@@ -376,7 +376,7 @@ export interface RemovalReport {
    * `running`: the region sends heartbeats, so it cannot be removed. `removing`: this one waits for the other regions. `removed`:
    * nothing waits for the removed region any more.
    */
-  readonly state: 'running' | 'member' | 'removing' | 'removed';
+  readonly state: 'running' | 'not_removed' | 'removing' | 'removed';
   /** Whether the request was more than a dry run. */
   readonly isApplied: boolean;
 }
@@ -449,10 +449,10 @@ export interface ShardStatus {
   readonly leader: string | undefined;
 }
 
-/** Members of strong shards, and the state of each shard, as far as this region knows. */
-export interface StrongMembers {
+/** Voters of strong shards, and the state of each shard, as far as this region knows. */
+export interface VoterStatus {
   readonly membership: Membership;
-  readonly former: readonly FormerMember[];
+  readonly former: readonly FormerVoter[];
   /** A shard is absent if its owner did not respond. */
   readonly shards: readonly (ShardStatus & { readonly shard: number })[];
 }
@@ -584,13 +584,13 @@ export interface RegionService {
    * @throws OperatingError as `read`; event_not_found; level_not_available for `strong`; deadline_exceeded and too_large for very
    *   long histories
    */
-  readPast(entity: EntityRef, moment: Moment, options: ReadOptions): Promise<ReadOutcome>;
+  readAt(entity: EntityRef, moment: Moment, options: ReadOptions): Promise<ReadOutcome>;
   /** Entities of a type that were changed or deleted in a period, from local data. */
   changedEntities(query: ChangedQuery, options: CallOptions): Promise<ChangedPage>;
   /** Stored events of an entity, the newest first. */
   history(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]>;
-  /** Up to this time, `history` may lack events that were deleted or erased. `undefined` if it has all. */
-  deletedUntilMillis(entity: EntityRef): Promise<number | undefined>;
+  /** Up to this time, `history` may be missing events that were compacted or erased. `undefined` if it has all. */
+  compactedUntilMillis(entity: EntityRef): Promise<number | undefined>;
   /** The erasures of an entity that this region has applied. */
   erasures(entity: EntityRef): Promise<readonly ErasureStatus[]>;
   /** Conflicts, the newest first. */
@@ -608,7 +608,7 @@ export interface RegionService {
    * of the conflict.
    *
    * @throws OperatingError observed_required if the field has further values, which `fields` lists; precondition_failed if
-   *   `observed` lacks a side of the conflict; invalid_value if the operations do not write what the conflict is about
+   *   `observed` does not have a side of the conflict; invalid_value if the operations do not write what the conflict is about
    */
   resolveConflict(
     id: string,
@@ -626,12 +626,12 @@ export interface RegionService {
   /** Waits until this region has applied everything that the token covers, except for quarantined events. */
   awaitBarrier(token: string, options: CallOptions): Promise<BarrierState>;
   /**
-   * Delivers change notices after a position (absent: from now on) until `stop` is called. A slow consumer
+   * Delivers change notifications after a position (absent: from now on) until `stop` is called. A slow consumer
    * does not delay others.
    */
   changes(
     query: { readonly type?: string; readonly id?: string; readonly after?: string },
-    deliver: (notice: ChangeNotice) => Promise<void>,
+    deliver: (notification: ChangeNotification) => Promise<void>,
   ): RunningFeed;
   /** One session token that covers all of the given ones. @throws OperatingError invalid_session */
   combineSessions(sessions: Iterable<string | SessionCursors>): string;
@@ -662,11 +662,11 @@ export interface RegionService {
     to: string,
     force: boolean,
   ): Promise<{ readonly region: string; readonly epoch: Epoch }>;
-  /** Members of strong shards, and the state of each shard, as far as this region knows. */
-  strongMembers(): Promise<StrongMembers>;
-  /** Adds or removes a member of strong shards (PROTOCOL §8). */
-  changeStrongMembers(
-    change: MemberChange,
+  /** Voters of strong shards, and the state of each shard, as far as this region knows. */
+  voters(): Promise<VoterStatus>;
+  /** Adds or removes a voter in strong shards (PROTOCOL §8). */
+  changeVoters(
+    change: VoterChange,
     options: CallOptions & { readonly dryRun: boolean },
   ): Promise<MembershipChangeResult>;
   /** How each type is replicated in each shard, as far as this region knows. */

@@ -1,4 +1,4 @@
-import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
+import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 
 /** A record for a cluster, with one event or several consecutive ones. The partition is the shard. */
 export interface OutgoingRecord {
@@ -22,7 +22,7 @@ export interface IncomingRecord {
 }
 
 /**
- * The cluster cannot be reached or refused the request. The records may have been stored; the caller sends
+ * The cluster cannot be reached or rejected the request. The records may have been stored; the caller sends
  * them again.
  */
 export class TransportUnavailable extends Error {
@@ -32,7 +32,7 @@ export class TransportUnavailable extends Error {
 export interface Subscriber {
   /** Awaited before more is fetched than a bounded buffer holds. */
   readonly deliver: (records: readonly IncomingRecord[]) => Promise<void>;
-  /** Whether the subscriber lacks something of the record. It decides where the reading of a partition begins. */
+  /** Whether the subscriber is missing a part of the record. It decides where the reading of a partition begins. */
   readonly isMissing: (record: IncomingRecord) => boolean;
 }
 
@@ -96,12 +96,12 @@ export interface Transport {
   isBehind(origin: string, shard: number): boolean;
 }
 
-/** The beginning of the names of all topics and consumer groups of a system. Names of systems and regions have no dots. */
-export function kafkaPrefixOf(system = defaultSystem): string {
-  return system === defaultSystem ? 'atoll.' : `atoll.${system}.`;
+/** The beginning of the names of all topics and consumer groups of a deployment. Names of deployments and regions have no dots. */
+export function kafkaPrefixOf(deployment = defaultDeployment): string {
+  return deployment === defaultDeployment ? 'atoll.' : `atoll.${deployment}.`;
 }
 
 /** Name of the topic that carries the events of a region. Every cluster has it. */
-export function topicOf(region: string, system?: string): string {
-  return `${kafkaPrefixOf(system)}events.${region}`;
+export function topicOf(region: string, deployment?: string): string {
+  return `${kafkaPrefixOf(deployment)}events.${region}`;
 }

@@ -1,4 +1,4 @@
-import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
 
 /** One thing for an operator to do. */
@@ -14,7 +14,7 @@ export type OperatorStep =
       readonly action: 'start' | 'stop' | 'join' | 'remove' | 'revoke' | 'take-out' | 'deploy';
       readonly region: string;
     }
-  | { readonly action: 'change-members'; readonly change: MemberChange }
+  | { readonly action: 'change-voters'; readonly change: VoterChange }
   | { readonly action: 'move'; readonly type: string; readonly to: Consistency; readonly isAbort: boolean };
 
 /** An operation of several regions or shards that has begun and not ended, as far as one region knows (ADR 0024). */
@@ -24,7 +24,7 @@ export interface UnfinishedOperation {
     | 'close-region'
     | 'join-region'
     | 'revoke-escrow'
-    | 'change-members'
+    | 'change-voters'
     | 'move-type'
     | 'deploy';
   /** A region. For `move-type` a type; for `deploy` a type, a field as `cart.note`, or `the protocol version`. */

@@ -61,16 +61,16 @@ export interface RepairRequest {
   readonly entity: EntityRef | undefined;
   /** Formatted dots of events that a verification has named. */
   readonly events: readonly string[];
-  /** The region that the operator trusts where no hash proves an event or a base. */
+  /** The region that the operator trusts where no hash proves an event or a base snapshot. */
   readonly from: string | undefined;
   readonly dryRun: boolean;
 }
 
 export interface RepairResult {
-  readonly state: 'sound' | 'repairable' | 'repaired' | 'refused';
+  readonly state: 'sound' | 'repairable' | 'repaired' | 'rejected';
   /** Events that were restored, or would be. */
   readonly events: number;
-  /** Only of `refused`. */
+  /** Only of `rejected`. */
   readonly reason: string | undefined;
 }
 
@@ -107,15 +107,15 @@ export interface EntityReplacement {
   readonly fence: { readonly ownerEpoch: number; readonly batch: number };
   /** `undefined` deletes the row. */
   readonly row: Pick<EntityRow, 'state' | 'value'> | undefined;
-  /** The base that must be stored now; `undefined` for none. */
-  readonly baseBefore: string | undefined;
-  /** `undefined`: the base stays. */
-  readonly base: { readonly state: string; readonly events: number } | undefined;
+  /** The base snapshot that must be stored now; `undefined` for none. */
+  readonly baseSnapshotBefore: string | undefined;
+  /** `undefined`: the base snapshot stays. */
+  readonly baseSnapshot: { readonly state: string; readonly events: number } | undefined;
 }
 
 /** The part of `EventLog` that verification and repair need. Nothing is decoded. Methods throw `LogUnavailable`. */
 export interface VerificationLog {
-  /** The rows of a type in id order, from the id `from` on. An entity that has a base and no row has an empty state. */
+  /** The rows of a type in id order, from the id `from` on. An entity that has a base snapshot and no row has an empty state. */
   entityRows(type: string, from: string, size: PageSize): Promise<readonly EntityRow[]>;
   /** In the order of the entities. */
   hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]>;
@@ -130,7 +130,7 @@ export interface VerificationLog {
   /**
    * Replaces the row of an entity with its entries in indexes, and deletes its checkpoint. No batch of the shard may be in progress.
    *
-   * @returns false if the fence or the base is another one. Nothing has changed then
+   * @returns false if the fence or the base snapshot is another one. Nothing has changed then
    */
   replaceEntity(replacement: EntityReplacement): Promise<boolean>;
   verificationRecord(name: 'results' | 'background'): Promise<string | undefined>;

@@ -175,7 +175,7 @@ const errorCode = custom<ErrorCode>('an error code', {
 });
 
 const messageLengthMax = 10_000;
-/** A part of an error message. It may quote what a client sent, so what does not fit is cut off. */
+/** A part of an error message. It may quote what a client sent, so what does not fit is truncated. */
 const message = mapped(text(messageLengthMax), {
   write: (value: string) => value.slice(0, messageLengthMax).toWellFormed().replaceAll('\0', ''),
   read: (value) => value,
@@ -184,12 +184,17 @@ const sentError = object({
   code: errorCode,
   detail: message,
   fields: list(object({ path: message, code: errorCode, detail: message }), operationsMax),
-  members: anyObject(eventDepthMax),
+  properties: anyObject(eventDepthMax),
 });
 
 /** An error with which a region or process answers a request. */
-export const refusal = mapped(sentError, {
-  write: ({ code, message, fields, members }: OperatingError) => ({ code, detail: message, fields, members }),
-  read: ({ code, detail: message, fields, members }) =>
-    new OperatingError(code, message, { fields, members }),
+export const rejection = mapped(sentError, {
+  write: ({ code, message, fields, properties }: OperatingError) => ({
+    code,
+    detail: message,
+    fields,
+    properties,
+  }),
+  read: ({ code, detail: message, fields, properties }) =>
+    new OperatingError(code, message, { fields, properties }),
 });

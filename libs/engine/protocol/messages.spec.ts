@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { decodeNotification, decodeResponse, encodeRefusal } from './messages.js';
+import { decodeNotification, decodeResponse, encodeRejection } from './messages.js';
 
 it.each([
   '',
@@ -11,7 +11,7 @@ it.each([
   '{"kind":"heartbeat","shards":[[0]]}',
   '{"kind":"heartbeat","shards":[[0,["1.us","x"]]]}',
   '{"kind":"ack","shards":[[0,"1.us",["1.us",-1]]]}',
-])('refuses the notification %j of a faulty region', (text) => {
+])('rejects the notification %j of a faulty region', (text) => {
   expect(() => decodeNotification(Buffer.from(text), testHashing)).toThrow(
     expect.objectContaining({ code: 'invalid_request' }),
   );
@@ -20,8 +20,8 @@ it.each([
 it('passes on the code of an error that quotes a long or broken text of a client', () => {
   const quoted = `there is no operation '${'x'.repeat(20_000)}'`;
   const fields = [{ path: '/\ud800\0', code: 'unknown_operation', detail: quoted }] as const;
-  const refused = encodeRefusal(new OperatingError('unknown_operation', quoted, { fields }), testHashing);
-  expect(() => decodeResponse(refused, testHashing)).toThrow(
+  const rejected = encodeRejection(new OperatingError('unknown_operation', quoted, { fields }), testHashing);
+  expect(() => decodeResponse(rejected, testHashing)).toThrow(
     expect.objectContaining({ code: 'unknown_operation', message: quoted.slice(0, 10_000) }),
   );
 });

@@ -32,17 +32,17 @@ import {
   entityFields,
   epoch,
   preparedCommand,
-  refusal,
+  rejection,
   vector,
 } from './command-codec.js';
 import { processReport } from './process-report.js';
 import { storedText, verificationRequests, verificationResponses } from './verification-messages.js';
 
 /*
- * Messages between regions about strong shards, escrow, declarations, joins and removals. A process sends them to the other
+ * Messages between regions about strong shards, escrow, schemas, joins and removals. A process sends them to the other
  * regions, or passes them on to the process of its own region that owns the shard. A request needs a handler, see `RequestTable`.
  *
- * Each message is declared once. Its type and its checked decoder follow from the declaration, so a handler receives only
+ * Each message is declared once. Its type and its checked decoder follow from the schema, so a handler receives only
  * what has the declared form, also from a faulty region. Fields that a later release has added are ignored.
  */
 
@@ -65,7 +65,7 @@ const ack = mapped(pair(epoch, position), {
 const notification = variants({
   /** From the leader: its epoch, and how far its log is decided. */
   heartbeat: { shards: list(pair(shard, position), shardsMax) },
-  /** From any member: the epoch that it has promised, and what its database, `actor`, stores. */
+  /** From any voter: the epoch that it has promised, and what its database, `actor`, stores. */
   ack: { shards: list(pair(shard, ack), shardsMax), actor: optional(actor) },
 });
 
@@ -74,7 +74,7 @@ export type Notification = TypeOf<typeof notification>;
 /** A region gets a new actor only with a new database. */
 export const actorsMax = 1_000;
 const regionsMax = 100;
-const succession = object({ actor, replaces: list(actor, actorsMax), signature: text(100) });
+const replacementRecord = object({ actor, replaces: list(actor, actorsMax), signature: text(100) });
 /** By replaced or removed actor: the number of its last event. */
 const lastSeqs = list(pair(actor, count()), actorsMax * regionsMax);
 /** By region that an operator has removed: its databases. */
@@ -84,8 +84,8 @@ const renewals = object({ actor, count: count(), signature: text(100) });
 const streamHeads = list(object({ shard, actor, seq: count(), hash: text(64) }), actorsMax * shardsMax);
 /** Only the adapter of the database reads it. The size of a message limits it. */
 const opaque = text(Number.MAX_SAFE_INTEGER);
-/** `format`: see `CopySource`. `source`: the database of which the asking region has pages. */
-const copy = { format: text(100), source: orNull(actor) };
+/** `format`: see `BootstrapSource`. `source`: the database of which the asking region has pages. */
+const bootstrap = { format: text(100), source: orNull(actor) };
 
 /** A formatted dot. */
 const proposal = text(200);
@@ -97,7 +97,7 @@ const shardRequest = {
   prevote: { shard, epoch, candidate: region },
   /** `actor`: the database of the leader. */
   confirm: { shard, actor: optional(actor) },
-  /** `stopped`, only inside a region: a member that an operator declared as lost. It does not count for the majority. */
+  /** `stopped`, only inside a region: a voter that an operator declared as lost. It does not count for the majority. */
   campaign: { shard, stopped: optional(region) },
   /** Asks for a `ShardStatus`. */
   status: { shard },
@@ -126,13 +126,13 @@ const shardRequest = {
   /** A strong command, for the leader. */
   command: { shard, command: preparedCommand, waitMillis },
   /** Asks a region to accept a database in place of earlier ones of the asking region. `lastSeqs`: where these end, once that is certain. */
-  join: { shard, succession, lastSeqs },
+  join: { shard, replacementRecord, lastSeqs },
   /** Only inside a region, from an operator who removes another one. `actors`: its databases. */
   remove: { shard, region, actors: list(actor, actorsMax) },
   /** Asks whether the receiver has removed a region too. */
   removal: { shard, region },
-  /** Only inside a region, from an operator who repairs an entity. `baseBefore` is the hash of the base that was examined. */
-  rebuild: { shard, ...entityFields, baseBefore: text(64), base: optional(storedText) },
+  /** Only inside a region, from an operator who repairs an entity. `baseSnapshotBefore` is the hash of the base snapshot that was examined. */
+  rebuild: { shard, ...entityFields, baseSnapshotBefore: text(64), baseSnapshot: optional(storedText) },
 };
 
 /** Entities of one shard to read from its leader. As many as a page of a list may have. */
@@ -145,12 +145,12 @@ const request = variants({
   types: { names: list(declaredName, 10_000) },
   /** Asks what the region knows about the databases of the asking region. */
   database: {},
-  /** The steps of a region that copies the database, see `CopyStage`. `heads`: how far it has the streams. */
-  'copy-events': { ...copy, snapshot: orNull(text(200)), heads: streamHeads, fromShard: shard },
-  'open-snapshot': copy,
+  /** The steps of a region that bootstraps its database, see `BootstrapStage`. `heads`: how far it has the streams. */
+  'bootstrap-events': { ...bootstrap, snapshot: orNull(text(200)), heads: streamHeads, fromShard: shard },
+  'open-snapshot': bootstrap,
   /** `offset`: the characters of this page that it has. */
-  'copy-tables': { ...copy, snapshot: text(200), after: orNull(opaque), offset: count() },
-  'close-snapshot': copy,
+  'bootstrap-tables': { ...bootstrap, snapshot: text(200), after: orNull(opaque), offset: count() },
+  'close-snapshot': bootstrap,
   /** Strong reads from all shards that one region leads, or that one process of this region owns. */
   read: { reads: list(shardRead, shardsMax), mayForward: flag, waitMillis },
 });
@@ -168,7 +168,7 @@ const shardValues = variants({
    * again. `epoch` is the one in which the leader answered. `isSnapshot`: values with the same partition key are of one moment.
    */
   found: { shard, epoch, values: list(foundValue, 1_000), isSnapshot: flag },
-  failed: { shard, error: refusal },
+  failed: { shard, error: rejection },
 });
 
 /** Response to a `ShardRead`. */
@@ -176,7 +176,7 @@ export type ShardValues = TypeOf<typeof shardValues>;
 export type FoundValues = Extract<ShardValues, { readonly kind: 'found' }>;
 
 const response = variants({
-  /** `position` and `stored` say what the database `actor` stores of the shard. The candidate fetches from it what it lacks. */
+  /** `position` and `stored` say what the database `actor` stores of the shard. The candidate fetches from it what it is missing. */
   promised: { granted: flag, promised: epoch, position, stored: vector, actor: optional(actor) },
   prevoted: { granted: flag, promised: epoch },
   confirmed: { promised: epoch, actor: optional(actor) },
@@ -194,7 +194,7 @@ const response = variants({
   event: { actor, seq: count() },
   outcome: { outcome: decidedCommand },
   /**
-   * What the database `actor` knows of a shard. `successions`: the databases that the regions use in place of earlier ones, its own
+   * What the database `actor` knows of a shard. `replacementRecords`: the databases that the regions use in place of earlier ones, its own
    * included.
    */
   joined: {
@@ -204,18 +204,18 @@ const response = variants({
     stored: vector,
     removed,
     lastSeqs,
-    successions: list(succession, regionsMax),
+    replacementRecords: list(replacementRecord, regionsMax),
   },
   /**
    * `streams`: the last stored event of each stream that a database of the asking region has created, or that has ended. `end`: the
-   * last one that any region had when they continued without that database. `succession`: the latest one that was accepted.
-   * `isStopped`: the database of the responding region lacks commits itself. `isJoining`: it may lack events. `deleted`: the last
-   * deleted event of each stream.
+   * last one that any region had when they continued without that database. `replacementRecord`: the latest one that was accepted.
+   * `isStopped`: the database of the responding region is missing commits itself. `isJoining`: it may be missing events. `compacted`: the last
+   * compacted event of each stream.
    */
   database: {
     isStopped: optional(flag),
     isJoining: optional(flag),
-    deleted: optional(list(object({ shard, actor, seq: count() }), actorsMax * shardsMax)),
+    compacted: optional(list(object({ shard, actor, seq: count() }), actorsMax * shardsMax)),
     streams: list(
       object({ shard, actor, seq: count(), hash: text(64), end: optional(count()) }),
       actorsMax * shardsMax,
@@ -223,10 +223,10 @@ const response = variants({
     renewals: orNull(renewals),
     /** For how long the responding process has known this count. Another process may know a lower one. */
     renewalsAgeMillis: optional(count()),
-    succession: orNull(succession),
+    replacementRecord: orNull(replacementRecord),
     removed,
   },
-  /** See `CopiedEvents` and `CopyStep`. */
+  /** See `CopiedEvents` and `BootstrapStep`. */
   'copied-events': {
     source: actor,
     parts: list(object({ rows: opaque, proof: optional(text(1_000)) }), 1_000),
@@ -236,18 +236,18 @@ const response = variants({
     nextShard: orNull(shard),
   },
   snapshot: { id: text(200), rows: count() },
-  /** See `TableRows`. `isCut`: `rows` is only a part, and the rest has to be requested. */
-  'copied-tables': { rows: opaque, count: count(), next: orNull(opaque), isCut: flag },
+  /** See `TableRows`. `isPartial`: `rows` is only a part, and the rest has to be requested. */
+  'copied-tables': { rows: opaque, count: count(), next: orNull(opaque), isPartial: flag },
   'snapshot-closed': {},
   /** The first of the requested types, in order; the others did not fit into the response and have to be requested again. */
   types: { types: list(typeDescription, 10_000) },
   values: { shards: list(shardValues, shardsMax) },
   report: { report: processReport },
   ...verificationResponses,
-  refused: { error: refusal },
+  rejected: { error: rejection },
 });
 
-export type Response = Exclude<TypeOf<typeof response>, { readonly kind: 'refused' }>;
+export type Response = Exclude<TypeOf<typeof response>, { readonly kind: 'rejected' }>;
 export type JoinResponse = Extract<Response, { readonly kind: 'joined' }>;
 export type DatabaseResponse = Extract<Response, { readonly kind: 'database' }>;
 export type ModeResponse = Extract<Response, { readonly kind: 'mode' }>;
@@ -329,12 +329,12 @@ export function encodeResponse(message: Response, hashing: Hashing): Uint8Array 
   return write(response, message, hashing);
 }
 
-export function encodeRefusal(error: OperatingError, hashing: Hashing): Uint8Array {
-  return write(response, { kind: 'refused', error }, hashing);
+export function encodeRejection(error: OperatingError, hashing: Hashing): Uint8Array {
+  return write(response, { kind: 'rejected', error }, hashing);
 }
 
 /**
- * @throws OperatingError the error with which the request was refused
+ * @throws OperatingError the error with which the request was rejected
  * @throws PeerUnavailable if the response cannot be read: it is unknown what became of the request
  */
 export function decodeResponse(payload: Uint8Array, hashing: Hashing): Response {
@@ -345,6 +345,6 @@ export function decodeResponse(payload: Uint8Array, hashing: Hashing): Response 
     if (!(error instanceof Malformed)) throw error;
     throw new PeerUnavailable(`the response cannot be read: ${error.message}`, { cause: error });
   }
-  if (decoded.kind === 'refused') throw decoded.error;
+  if (decoded.kind === 'rejected') throw decoded.error;
   return decoded;
 }

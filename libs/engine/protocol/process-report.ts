@@ -64,7 +64,7 @@ export const processReport: Codec<ProcessReport> = object({
   }),
   pending: count(),
   quarantined: count(),
-  stoppedStreams: list(object({ shard, dot, reason: oneOf('fork', 'refused', 'unreadable') }), itemsMax),
+  stoppedStreams: list(object({ shard, dot, reason: oneOf('fork', 'rejected', 'unreadable') }), itemsMax),
   forks: list(fork, itemsMax),
   problems: list(
     object({ subject: sentence, severity: oneOf('error', 'warning'), problem: sentence, remedy: sentence }),

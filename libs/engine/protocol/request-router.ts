@@ -7,7 +7,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 import {
   decodeRequest,
-  encodeRefusal,
+  encodeRejection,
   encodeResponse,
   type Request,
   type Response,
@@ -128,9 +128,9 @@ export class RequestRouter {
     try {
       return encodeResponse(await work(), hashing);
     } catch (error) {
-      if (error instanceof OperatingError) return encodeRefusal(error, hashing);
+      if (error instanceof OperatingError) return encodeRejection(error, hashing);
       if (error instanceof PeerUnavailable)
-        return encodeRefusal(
+        return encodeRejection(
           new OperatingError('not_leader', 'the leader of the shard does not respond'),
           hashing,
         );

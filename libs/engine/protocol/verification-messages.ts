@@ -44,7 +44,7 @@ const digest = text(64);
 /** `rules` is a digest of the rules by which the sender computes states of the type. */
 const comparison = { type: entityFields.type, rules: digest, cut };
 
-/** An event or a base. */
+/** An event or a base snapshot. */
 export const storedText = text(8 * 1024 * 1024);
 
 export const verificationRequests = {
@@ -65,9 +65,9 @@ export const verificationRequests = {
   examine: { ...comparison, ids: list(entityFields.id, suspectsMax) },
   /** Asks a region to check the next part of its own log. */
   chain: { from: logPlace },
-  /** Asks for an event, or for the base of an entity. The response is `stored`. */
+  /** Asks for an event, or for the base snapshot of an entity. The response is `stored`. */
   logged: { place: logPlace },
-  base: entityFields,
+  'base-snapshot': entityFields,
 };
 
 export const verificationResponses = {

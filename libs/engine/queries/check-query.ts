@@ -17,7 +17,7 @@ import type { EntityQuery } from '../ports/service.js';
 /** The entities that a query selects, and their order. */
 export type Selection = Pick<IndexQuery, 'index' | 'where' | 'range' | 'order'>;
 
-/** Checks a query against the declaration of its type. @throws OperatingError unknown_index, invalid_request, invalid_value */
+/** Checks a query against the schema of its type. @throws OperatingError unknown_index, invalid_request, invalid_value */
 export function checkQuery(type: EntityType, query: EntityQuery, hashing: Pick<Hashing, 'utf8'>): Selection {
   const { where = {}, range = {}, order = 'asc' } = query;
   const index = type.indexes?.get(query.index);
@@ -95,7 +95,7 @@ function keyTypeOf(type: EntityType, { name, shape, missing }: IndexedField): st
   const schema = isObject(description) ? description.schema : undefined;
   if (schema !== undefined || shape === 'elements')
     return scalarTypeOf(schema ?? null)?.type.replace('integer', 'number');
-  // Of the policies without a schema, only the registers of a maximum or minimum start as null.
+  // Of the policies without a value schema, only the registers of a maximum or minimum start as null.
   return missing === null ? 'number' : typeof missing;
 }
 

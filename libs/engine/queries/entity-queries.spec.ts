@@ -11,7 +11,7 @@ const payment = entity({ fields, indexes, consistency: 'strong', acks: 'local' }
 const types = defineAtoll({ entities: { card: entity({ fields, indexes }), payment } }).entityTypes;
 const withoutIndex = defineAtoll({ entities: { card: entity({ fields }), payment } }).entityTypes;
 const regions = ['us', 'eu', 'ap'];
-const bounded = (otherwise: 'fetch' | 'refuse'): Level => ({ kind: 'bounded', maxMillis: 1_000, otherwise });
+const bounded = (otherwise: 'fetch' | 'reject'): Level => ({ kind: 'bounded', maxMillis: 1_000, otherwise });
 
 interface Call {
   readonly type?: string;
@@ -45,7 +45,7 @@ async function started(options: Partial<MemoryWorldOptions> = {}) {
 const idsOf = ({ outcomes }: QueryOutcome): readonly string[] => outcomes.map(({ entity: { id } }) => id);
 
 describe('a query in a session', () => {
-  it('finds the own write in another region, or fails while that lacks it', async () => {
+  it('finds the own write in another region, or fails while that does not have it', async () => {
     const { world, submit, query, isolate } = await started();
     isolate('eu');
     const session = await submit('us', '1', { board: 'b' });
@@ -103,13 +103,13 @@ describe('a query at a level', () => {
     await expect(query('eu', { level: { kind: 'quorum' } })).rejects.toMatchObject({ code: 'no_quorum' });
   });
 
-  it('bounded is refused when a region is silent, also for an empty page', async () => {
+  it('bounded is rejected when a region is silent, also for an empty page', async () => {
     const { world, query, isolate } = await started();
     expect((await query('eu', { level: bounded('fetch') })).stalenessMillis).toBeLessThanOrEqual(1_000);
     isolate('us');
     await world.clock.advance(2_000);
-    await expect(query('eu', { level: bounded('refuse') })).rejects.toMatchObject({ code: 'too_stale' });
-    expect(world.count('reads_refused_total')).toBe(1);
+    await expect(query('eu', { level: bounded('reject') })).rejects.toMatchObject({ code: 'too_stale' });
+    expect(world.count('reads_rejected_total')).toBe(1);
     expect((await query('eu')).stalenessMillis).toBeGreaterThanOrEqual(2_000);
   });
 
@@ -179,7 +179,7 @@ describe('an index', () => {
     await expect(query('us')).rejects.toMatchObject({
       code: 'index_not_ready',
       retryable: true,
-      members: { progress: { done: 0, total: 3 } },
+      properties: { progress: { done: 0, total: 3 } },
     });
     world.clock.after(100, () => (database.indexBuildStep = 1));
     expect(idsOf(await query('us'))).toEqual(['1', '2', '3']);

@@ -114,7 +114,7 @@ export class EntityQueries {
       }
     } catch (error) {
       if (error instanceof OperatingError && (level.kind === 'bounded' || level.kind === 'quorum'))
-        telemetry.count('reads_refused_total', { level: level.kind, code: error.code });
+        telemetry.count('reads_rejected_total', { level: level.kind, code: error.code });
       throw error;
     }
   }
@@ -199,7 +199,7 @@ export class EntityQueries {
       if (await progress.until(() => builder.progressOf(query.index).isReady, deadlineMillis)) continue;
       const { done, total } = builder.progressOf(query.index);
       const detail = `This region is still building the index: ${done} of ${total} entities are done.`;
-      throw new OperatingError('index_not_ready', detail, { members: { progress: { done, total } } });
+      throw new OperatingError('index_not_ready', detail, { properties: { progress: { done, total } } });
     }
   }
 
@@ -207,7 +207,7 @@ export class EntityQueries {
     return this.shards.map((shard) => this.parts.staleness.since(shard, cursor));
   }
 
-  /** Each shard counts, also one without an entity on the page: the page may lack one. */
+  /** Each shard counts, also one without an entity on the page: one may be missing from the page. */
   private oldestOf(since: FreshSince): number | null {
     const known = since.filter((millis) => millis !== undefined);
     return known.length < since.length ? null : this.parts.staleness.age(Math.min(...known));

@@ -127,7 +127,7 @@ export class IndexBuilder {
   private logFailure(error: unknown): void {
     if (!isStorageError(error)) throw error;
     if (error.message !== this.lastFailure)
-      this.context.telemetry.log('warn', 'work on the indexes failed, and is repeated', {
+      this.context.telemetry.log('warn', 'work on the indexes failed, and is retried', {
         reason: error.message,
       });
     this.lastFailure = error.message;

@@ -6,7 +6,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { EventHistory } from './event-history.js';
 import { FreshReads } from './fresh-reads.js';
-import { PastReads } from './past-reads.js';
+import { PointInTimeReads } from './point-in-time-reads.js';
 import { Reader } from './reader.js';
 import { Sessions } from './sessions.js';
 import { StrongReads } from './strong-reads.js';
@@ -60,7 +60,7 @@ export function buildReads(
     sessions,
     fresh,
     reader,
-    pastReads: new PastReads(context, { reader, entities, cursors }),
+    pointInTimeReads: new PointInTimeReads(context, { reader, entities, cursors }),
     eventHistory: new EventHistory(context, { entities, workQueue, stabilityTest }),
   };
 }

@@ -15,20 +15,20 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 
 const regions = ['us', 'eu', 'ap'];
-const entity = { type: 'person', id: 'acme:1' };
+const entity = { type: 'customer', id: 'acme:1' };
 const options = { maxWaitMillis: 10_000 };
 
 function release(consistency: EntityType['consistency'], more: Readonly<Record<string, Field>> = {}) {
   const fields = { name: { policy: lastWriterWins() }, tags: { policy: removeWinsSet() }, ...more };
-  const person: EntityType = {
-    name: 'person',
+  const customer: EntityType = {
+    name: 'customer',
     schemaVersion: 1,
     onDelete: 'update-wins',
     consistency,
     partitionBy: { idBefore: ':' },
     fields: new Map<string, Field>(Object.entries(fields)),
   };
-  return new Map([['person', person]]);
+  return new Map([['customer', customer]]);
 }
 
 async function start(consistency: EntityType['consistency'], more: Partial<MemoryWorldOptions> = {}) {
@@ -42,7 +42,7 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
     [...world.databases.values()].every(({ shards }) => shards[0]?.unapplied.size === 0);
   return {
     world,
-    person: types.get('person')!,
+    customer: types.get('customer')!,
     send,
     change,
     name: (region: string, value: string) => change(region, { field: 'name', op: 'set', value }),
@@ -57,7 +57,7 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
 }
 
 describe('an erasure', () => {
-  it('wins over a concurrent change and says so, and leaves no value in states, conflicts, the history and the past', async () => {
+  it('wins over a concurrent change and says so, and leaves no value in states, conflicts, the history and point-in-time reads', async () => {
     const { world, name, change, erase, valueIn } = await start('eventual');
     world.links.isolate('us', ['eu', 'ap']);
     await name('us', 'Maria 1');
@@ -85,16 +85,16 @@ describe('an erasure', () => {
       expect(JSON.stringify(history.filter(({ state }) => state === 'erased'))).not.toContain('Maria');
       const status = await world.run(process.writeStatus(mutationId));
       expect([status?.state, status?.note]).toEqual(['erased', undefined]);
-      const past = await world.run(process.readPast(entity, { before: { dot, shard: 0 } }, options));
-      expect(past.value).toBeUndefined();
+      const earlier = await world.run(process.readAt(entity, { before: { dot, shard: 0 } }, options));
+      expect(earlier.value).toBeUndefined();
       const query = {
-        type: 'person',
+        type: 'customer',
         period: { sinceMillis: 1, untilMillis: Infinity },
         limit: 9,
         bytesMax: 1e6,
       };
       const { entities } = await world.run(process.changedEntities(query, options));
-      expect(entities).toMatchObject([{ past: { value: undefined, summary: { hasDelete: false } } }]);
+      expect(entities).toMatchObject([{ inPeriod: { value: undefined, summary: { hasDelete: false } } }]);
     }
   });
 
@@ -103,7 +103,7 @@ describe('an erasure', () => {
     async (rebuildEventsMax) => {
       let conflictCount = 0;
       for (let seed = 1; seed <= 12; seed += 1) {
-        const { world, person, send, valueIn, allApplied } = await start('eventual', {
+        const { world, customer, send, valueIn, allApplied } = await start('eventual', {
           limits: { rebuildEventsMax, tailEventsMax: rebuildEventsMax },
         });
         const random = randomBelow(seed);
@@ -124,11 +124,11 @@ describe('an erasure', () => {
         const events = world.databases
           .get('us')!
           .shard(0)
-          .histories.get('person/acme:1')!
+          .histories.get('customer/acme:1')!
           .map(({ bytes }) => decodeEvent(Buffer.from(bytes).toString())!);
         const erasures = events.filter(({ erasure }) => erasure !== undefined);
         const later = events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
-        const expected = findAllConflicts(person, later).map(({ field, low, high }) => ({
+        const expected = findAllConflicts(customer, later).map(({ field, low, high }) => ({
           field,
           low,
           high,
@@ -140,14 +140,14 @@ describe('an erasure', () => {
             new Set(found.map(({ field, low, high }) => ({ field, low, high }))),
             `seed ${seed}`,
           ).toEqual(new Set(expected));
-          expect(await valueIn(region)).toEqual(entityValue(person, rebuildFromLog(person, later)));
+          expect(await valueIn(region)).toEqual(entityValue(customer, rebuildFromLog(customer, later)));
         }
       }
       expect(conflictCount).toBeGreaterThan(0);
     },
   );
 
-  it('of a strong entity is signed by the leader, and refuses a write from an earlier version', async () => {
+  it('of a strong entity is signed by the leader, and rejects a write from an earlier version', async () => {
     const { world, name, erase, send } = await start('strong');
     const { seen: observed } = await name('eu', 'Maria');
     const { session } = await erase('ap');
@@ -164,14 +164,14 @@ describe('an erasure', () => {
   });
 
   it('has no replay that ends before it, so a verification does not read erased events', async () => {
-    const { world, person, name, erase } = await start('eventual');
+    const { world, customer, name, erase } = await start('eventual');
     const { seen } = await name('us', 'Maria');
     await erase('us');
     const database = world.databases.get('us')!;
-    const present = decodeStoredState(person, entity, database.entities.get('person/acme:1')!.state);
+    const present = decodeStoredState(customer, entity, database.entities.get('customer/acme:1')!.state);
     const context = { log: new MemoryEventLog(database), clock: world.clock } as unknown as RegionContext;
-    const logged = { type: person, entity, shard: 0, present, deadlineMillis: Infinity };
-    await expect(replayEntity(context, logged, seen)).rejects.toMatchObject({ code: 'history_deleted' });
+    const logged = { type: customer, entity, shard: 0, present, deadlineMillis: Infinity };
+    await expect(replayEntity(context, logged, seen)).rejects.toMatchObject({ code: 'history_compacted' });
   });
 
   it('is applied behind a change whose conflicts need more history than a batch reads', async () => {
@@ -196,9 +196,9 @@ describe('an erasure', () => {
     world.links.healAll();
     await world.converged();
     const { entities, conflicts } = world.databases.get('us')!;
-    const row = entities.get('person/acme:1')!;
+    const row = entities.get('customer/acme:1')!;
     // As a release with another revision of the field has stored it.
-    entities.set('person/acme:1', { ...row, state: row.state.replace('"name":', '"name.1":') });
+    entities.set('customer/acme:1', { ...row, state: row.state.replace('"name":', '"name.1":') });
     await world.restart('us');
     expect(conflicts.size).toBe(1);
     await erase('us');
@@ -251,7 +251,7 @@ describe('an erasure in a region that has quarantined an event', () => {
       `${count} events are quarantined`,
     );
   const statesOf = (world: MemoryWorld) =>
-    new Set(regions.map((region) => world.databases.get(region)?.entities.get('person/acme:1')?.state));
+    new Set(regions.map((region) => world.databases.get(region)?.entities.get('customer/acme:1')?.state));
 
   it('ends the quarantine of changes and erasures from a clock that was a year ahead', async () => {
     const skewMillis = new Map([['ap', 365 * 86_400_000]]);

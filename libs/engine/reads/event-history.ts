@@ -9,7 +9,7 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import type { ArrivalPage, ConflictRow, EventLog, MutationRow, UnappliedRow } from '../ports/event-log.js';
 import type { ErasureStatus, HistoryEntry, WriteState, WriteStatus } from '../ports/service.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
-import { storedBase } from '../shard/decode-stored-state.js';
+import { storedBaseSnapshot } from '../shard/decode-stored-state.js';
 import { removedValue } from './removed-value.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -70,10 +70,10 @@ export class EventHistory {
     return erasures.reduce((seen, { event }) => union(seen, event.context), emptyVector);
   }
 
-  /** @see RegionService.deletedUntilMillis */
-  async deletedUntilMillis(entity: EntityRef): Promise<number | undefined> {
+  /** @see RegionService.compactedUntilMillis */
+  async compactedUntilMillis(entity: EntityRef): Promise<number | undefined> {
     const { log, userTypes } = this.context;
-    const { untilMillis } = await storedBase(log, entity, typeNamed(entity.type, userTypes));
+    const { untilMillis } = await storedBaseSnapshot(log, entity, typeNamed(entity.type, userTypes));
     const erasures = await log.erasuresOf(entity);
     const millis = erasures.reduce(
       (latest, { event }) => Math.max(latest, event.time.wallMillis),
@@ -116,7 +116,7 @@ export class EventHistory {
     }));
     if (!first) {
       const [lost] = discardedRows;
-      return lost && { mutationId, state: 'discarded', copies: discarded, entity: lost.entity };
+      return lost && { mutationId, state: 'discarded', attempts: discarded, entity: lost.entity };
     }
     // All parts of an atomic change have the same state, so the first one is reported.
     const ofFirst = mutations.filter(
@@ -127,21 +127,22 @@ export class EventHistory {
     const unapplied = await this.unapplied(first.entity, first.shard);
     const stateOf = async ({ dot, shard }: MutationRow): Promise<WriteState> =>
       unapplied.find((row) => sameDot(row.dot, dot))?.state ?? this.writeState(type, entityState, dot, shard);
-    const copies = await Promise.all(
+    const attempts = await Promise.all(
       ofFirst.map(async (row) => ({
         dot: formatDot(row.dot, row.shard),
         region: regionOf(row.dot.actor),
         state: await stateOf(row),
       })),
     );
-    const canonical = copies.find(({ state }) => state !== 'duplicate' && state !== 'erased') ?? copies[0];
+    const canonical =
+      attempts.find(({ state }) => state !== 'duplicate' && state !== 'erased') ?? attempts[0];
     const state = canonical?.state ?? 'stored';
     const event = await this.storedEvent(first.dot, first.shard);
     const note = event && withoutValues(entityState, event).note;
     return {
       mutationId,
       state,
-      copies: [...copies, ...discarded],
+      attempts: [...attempts, ...discarded],
       entity: first.entity,
       ...(note !== undefined && { note }),
     };
@@ -209,7 +210,7 @@ function withoutEffect(
   event: Event | undefined,
 ): 'erased' | 'duplicate' | undefined {
   if (state.erased && includes(state.erased.events, dot) && event?.erasure === undefined) return 'erased';
-  const [canonical = dot] = state.copies.get(dotKey(dot)) ?? [];
+  const [canonical = dot] = state.attempts.get(dotKey(dot)) ?? [];
   return sameDot(canonical, dot) ? undefined : 'duplicate';
 }
 

@@ -50,14 +50,14 @@ function behindItsDatabase(
     causal: row.stored,
   }));
   const log = {
-    identity: { system: 'default', region: 'eu', actor: 'eu~1', shards: 1 },
+    identity: { deployment: 'default', region: 'eu', actor: 'eu~1', shards: 1 },
     cursors: () => (isSilent() ? new Promise<never>(() => undefined) : Promise.resolve(new Map([[0, rows]]))),
   } as Partial<EventLog> as EventLog;
   const telemetry = new MemoryTelemetry();
   const links = new LinkDelays(telemetry);
   const peers = {
     regions: allRegions.slice(1),
-    cursors: () => Promise.reject(new PeerUnavailable('cut off')),
+    cursors: () => Promise.reject(new PeerUnavailable('partitioned')),
   } as Partial<Peers> as Peers;
   const context = regionContext({ log, clock, progress, telemetry, allRegions, peers });
   const known = new KnownCursors(workQueue);
@@ -99,7 +99,7 @@ describe('a process whose memory is older than its database', () => {
 
   it('does not serve a bounded read from a shard that it has lost', async () => {
     const { clock, fresh, ownershipChecks } = behindItsDatabase(1, 2);
-    const level = { kind: 'bounded', maxMillis: 1_000, otherwise: 'refuse' } as const;
+    const level = { kind: 'bounded', maxMillis: 1_000, otherwise: 'reject' } as const;
     let isDone = false;
     const bound = { which: () => Promise.resolve('applied' as const), deadlineMillis: 1_000 };
     const reading = fresh.ensureFresh(0, level, bound).then(() => (isDone = true));

@@ -17,7 +17,7 @@ export type BoundedLevel = Extract<Level, { readonly kind: 'bounded' }>;
 export interface FreshReadsParts {
   readonly cursors: RegionCursors;
   readonly staleness: Staleness;
-  /** Fetches at once what another region has reported and this one lacks. */
+  /** Fetches at once what another region has reported and this one is missing. */
   readonly antiEntropy: Pick<AntiEntropy, 'receiveCursors'>;
   /** Checked again when this process may have lost a shard without noticing. */
   readonly owners: Pick<ShardOwners, 'refresh'>;
@@ -65,7 +65,7 @@ export class FreshReads {
       if (stale.length === 0) return;
       if (level.otherwise === 'redirect')
         throw await this.redirectError(shard, level, { cursor, deadlineMillis });
-      if (level.otherwise === 'refuse' || clock.monotonicMillis() >= deadlineMillis)
+      if (level.otherwise === 'reject' || clock.monotonicMillis() >= deadlineMillis)
         throw this.staleError(stale, shard, level, cursor);
       await Promise.all(stale.map((region) => this.refresh(region, shard, { cursor, deadlineMillis })));
     }

@@ -52,7 +52,7 @@ export class LevelReads {
       return await withTimeout(clock, reading, late);
     } catch (error) {
       if (error instanceof OperatingError)
-        telemetry.count('reads_refused_total', { level: level.kind, code: error.code });
+        telemetry.count('reads_rejected_total', { level: level.kind, code: error.code });
       throw error;
     }
   }

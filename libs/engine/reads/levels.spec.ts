@@ -6,7 +6,7 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 
 const entity = { type: 'likes', id: 'a' };
 const quorum: Level = { kind: 'quorum' };
-const boundedBy = (maxMillis: number, otherwise: 'fetch' | 'redirect' | 'refuse' = 'fetch'): Level => ({
+const boundedBy = (maxMillis: number, otherwise: 'fetch' | 'redirect' | 'reject' = 'fetch'): Level => ({
   kind: 'bounded',
   maxMillis,
   otherwise,
@@ -106,13 +106,13 @@ describe('a bounded read', () => {
   it('fails at once or at its deadline while a region is unreachable', async () => {
     const world = await started();
     await world.clock.advance(2_000);
-    expect((await read(world, 'eu', boundedBy(2_000, 'refuse'))).stalenessMillis).toBeLessThanOrEqual(2_000);
+    expect((await read(world, 'eu', boundedBy(2_000, 'reject'))).stalenessMillis).toBeLessThanOrEqual(2_000);
     part(world, 'eu', 'us');
     await world.clock.advance(3_000);
-    const [refused, refusedAfter] = await timed(world, read(world, 'eu', boundedBy(2_000, 'refuse')));
-    expect(refused).toMatchObject({ code: 'too_stale' });
-    expect((refused as TooStale).freshness.stalenessMillis).toBeGreaterThan(2_000);
-    expect(refusedAfter).toBeLessThan(50);
+    const [rejected, rejectedAfter] = await timed(world, read(world, 'eu', boundedBy(2_000, 'reject')));
+    expect(rejected).toMatchObject({ code: 'too_stale' });
+    expect((rejected as TooStale).freshness.stalenessMillis).toBeGreaterThan(2_000);
+    expect(rejectedAfter).toBeLessThan(50);
     const [late, lateAfter] = await timed(world, read(world, 'eu', boundedBy(2_000, 'fetch'), 700));
     expect(late).toMatchObject({ code: 'too_stale' });
     expect(lateAfter).toBeLessThanOrEqual(750);
@@ -130,9 +130,9 @@ describe('a bounded read', () => {
     await world.clock.advance(5_000);
     expect((await read(world, 'eu', { kind: 'eventual' })).quarantined).toBe(true);
     expect((await read(world, 'eu', { kind: 'eventual' })).stalenessMillis).toBeGreaterThanOrEqual(5_000);
-    expect(await failure(read(world, 'eu', boundedBy(1_000, 'refuse')))).toMatchObject({ code: 'too_stale' });
+    expect(await failure(read(world, 'eu', boundedBy(1_000, 'reject')))).toMatchObject({ code: 'too_stale' });
     const other = { type: 'likes', id: neighbour ?? '' };
-    const options = { level: boundedBy(1_000, 'refuse'), maxWaitMillis: 1_000 };
+    const options = { level: boundedBy(1_000, 'reject'), maxWaitMillis: 1_000 };
     const { stalenessMillis, quarantined } = await world.run(world.region('eu').read(other, options));
     expect(quarantined).toBe(false);
     expect(stalenessMillis).toBeLessThanOrEqual(1_000);

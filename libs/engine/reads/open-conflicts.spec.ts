@@ -25,7 +25,7 @@ test('concurrent calls share a query that starts after them', async () => {
   expect(await Promise.all(later)).toEqual([['c'], ['c']]);
 });
 
-test('a failed query affects only its entity and is repeated by the next call', async () => {
+test('a failed query affects only its entity and is retried by the next call', async () => {
   let failing = true;
   const conflicts = new OpenConflicts({
     openConflicts: ({ id }) =>

@@ -1,5 +1,5 @@
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import { fieldsLeftToPeople } from '@atoll/core/conflicts/left-to-people.js';
+import { fieldsLeftToUsers } from '@atoll/core/conflicts/left-to-users.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EventLog } from '../ports/event-log.js';
 import { SingleFlight } from '../runtime/single-flight.js';
@@ -12,7 +12,7 @@ interface PendingQuery {
 }
 
 /**
- * Unresolved conflicts of an entity that need a decision by a person. Writes that replace siblings read them
+ * Unresolved conflicts of an entity that need a decision by a user. Writes that replace siblings read them
  * first, so concurrent callers for one entity share a query that starts after their call.
  */
 export class OpenConflicts {
@@ -39,6 +39,6 @@ export class OpenConflicts {
 
   private async query(entity: EntityRef, type: EntityType): Promise<readonly string[]> {
     // Sorted, because regions detect conflicts in different orders (INV-4).
-    return (await this.log.openConflicts(entity, fieldsLeftToPeople(type), openConflictsMax)).toSorted();
+    return (await this.log.openConflicts(entity, fieldsLeftToUsers(type), openConflictsMax)).toSorted();
   }
 }

@@ -95,7 +95,7 @@ export class ReadResult implements ReadOutcome {
 }
 
 /**
- * Whether a person may have to decide an open conflict: a multi-value field shows siblings, or the entity came back after a
+ * Whether a user may have to decide an open conflict: a multi-value field shows siblings, or the entity came back after a
  * delete.
  */
 export function mayNeedDecision(

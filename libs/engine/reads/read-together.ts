@@ -4,7 +4,7 @@ import type { ReadOutcome } from '../ports/service.js';
 import { partitionGroups } from '../shard/partition-groups.js';
 import type { ReadRequest } from './read-result.js';
 
-export interface RepeatableRead {
+export interface ReadTogetherParts {
   readonly read: (requests: readonly ReadRequest[]) => Promise<readonly ReadOutcome[]>;
   readonly nowMillis: () => number;
 }
@@ -18,19 +18,19 @@ export interface RepeatableRead {
  */
 export async function readTogether(
   requests: readonly ReadRequest[],
-  { read, nowMillis }: RepeatableRead,
+  { read, nowMillis }: ReadTogetherParts,
 ): Promise<readonly ReadOutcome[]> {
   let outcomes = await read(requests);
   const groups = partitionGroups(requests);
   if (groups.every((group) => isSnapshot(group, outcomes))) return outcomes;
   for (;;) {
     // Reads all entities again, so that their staleness refers to the last reading.
-    const repeated = await read(requests);
+    const reread = await read(requests);
     const isConsistent = groups.every(
-      (group) => isSnapshot(group, repeated) || group.every((at) => isSame(outcomes[at], repeated[at])),
+      (group) => isSnapshot(group, reread) || group.every((at) => isSame(outcomes[at], reread[at])),
     );
-    if (isConsistent) return repeated;
-    outcomes = repeated;
+    if (isConsistent) return reread;
+    outcomes = reread;
     if (nowMillis() >= (requests[0]?.deadlineMillis ?? 0))
       throw new OperatingError(
         'deadline_exceeded',

@@ -4,9 +4,9 @@ import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import { findGap } from '@atoll/core/retention/base.js';
+import { findGap } from '@atoll/core/retention/base-snapshot.js';
 import type { ConflictRow, EventLog } from '../ports/event-log.js';
-import { storedBase } from '../shard/decode-stored-state.js';
+import { storedBaseSnapshot } from '../shard/decode-stored-state.js';
 
 /** Events that one read computes a value from. More would delay the other requests of the process. */
 const eventsMax = 5_000;
@@ -15,15 +15,15 @@ const eventsMax = 5_000;
  * The value of the entity in the region that deleted it, at that moment. Computed from the log, so all regions return the same.
  *
  * @returns `undefined` if the conflict is not about a delete, the entity did not exist, it has more than `eventsMax` events, or
- *   its base is later than the delete
+ *   its base snapshot is later than the delete
  * @throws LogUnavailable
  */
 export async function removedValue(
-  log: Pick<EventLog, 'bases' | 'entityEvents'>,
+  log: Pick<EventLog, 'baseSnapshots' | 'entityEvents'>,
   type: EntityType,
   { entity, shard, low, high }: Pick<ConflictRow, 'entity' | 'shard' | 'low' | 'high'>,
 ): Promise<JsonObject | undefined> {
-  const { state: start, known } = await storedBase(log, entity, type);
+  const { state: start, known } = await storedBaseSnapshot(log, entity, type);
   const stored = await log.entityEvents(entity, shard, start.seen, eventsMax + 1);
   const events = stored.map(({ event }) => event);
   const deletion = events.find(

@@ -42,25 +42,25 @@ describe('session tokens', () => {
     expect(sessionsOf('eu').read(undefined)).toEqual(new Map());
   });
 
-  it('that cover lost writes are refused with a list of them and a token for the rest', () => {
+  it('that cover lost writes are rejected with a list of them and a token for the rest', () => {
     const token = sessionsOf('eu').issue(cursors({ 0: 'eu:3 us:1', 12: 'eu:7', 13: 'eu:2' }));
     const sessions = sessionsOf('us', { lastSeqs: vectorOf('eu:2') });
-    let refused: unknown;
+    let rejected: unknown;
     try {
       sessions.read(token);
     } catch (error) {
-      refused = error;
+      rejected = error;
     }
-    expect(refused).toMatchObject({
+    expect(rejected).toMatchObject({
       code: 'session_lost_writes',
-      members: {
+      properties: {
         lostWrites: [
           { region: 'eu', first: 'eu~1:0:3', last: 'eu~1:0:3' },
           { region: 'eu', first: 'eu~1:12:3', last: 'eu~1:12:7' },
         ],
       },
     });
-    const { session } = (refused as OperatingError).members;
+    const { session } = (rejected as OperatingError).properties;
     expect(sessions.read(String(session))).toEqual(cursors({ 0: 'eu:2 us:1', 12: 'eu:2', 13: 'eu:2' }));
   });
 
@@ -68,7 +68,7 @@ describe('session tokens', () => {
     const one = sessionsOf('eu').issue(cursors({ 0: 'eu:3 us:1' }));
     const other = sessionsOf('us').issue(cursors({ 0: 'eu:2 us:7', 5: 'us:1' }));
     expect(sessionsOf('ap').read(`${one}, ${other}`)).toEqual(cursors({ 0: 'eu:3 us:7', 5: 'us:1' }));
-    expect(() => sessionsOf('ap').read(`${one},x`)).toThrow('not issued by this system');
+    expect(() => sessionsOf('ap').read(`${one},x`)).toThrow('not issued by this deployment');
   });
 
   it('are verified once while they are in use, but forgeries every time', () => {
@@ -90,7 +90,7 @@ describe('session tokens', () => {
     expect(checks).toBe(1);
     const forged = `${token.slice(0, -1)}${token.endsWith('A') ? 'E' : 'A'}`;
     for (let again = 0; again < 2; again += 1)
-      expect(() => us.read(forged)).toThrow('not issued by this system');
+      expect(() => us.read(forged)).toThrow('not issued by this deployment');
     expect(checks).toBe(3);
   });
 
@@ -155,7 +155,7 @@ describe('session tokens', () => {
       { region: 'no' },
     ])
       expect(() => eu.read(signed({ ...fine, ...other })), JSON.stringify(other)).toThrow(
-        'not issued by this system',
+        'not issued by this deployment',
       );
   });
 
@@ -175,11 +175,12 @@ describe('session tokens', () => {
       '',
       `${token}.x`,
     ];
-    for (const forged of changed) expect(() => eu.read(forged), forged).toThrow('not issued by this system');
+    for (const forged of changed)
+      expect(() => eu.read(forged), forged).toThrow('not issued by this deployment');
   });
 
   it('are rejected if they name a shard that does not exist', () => {
     const token = sessionsOf('us').sign(cursors({ 1024: 'eu:1' }));
-    expect(() => sessionsOf('eu').read(token)).toThrow('not issued by this system');
+    expect(() => sessionsOf('eu').read(token)).toThrow('not issued by this deployment');
   });
 });

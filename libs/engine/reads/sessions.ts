@@ -119,7 +119,7 @@ export class Sessions {
     return new OperatingError(
       'session_lost_writes',
       `writes that this session had seen were lost with a database of ${regions}; continue with the token in 'session'`,
-      { members: { lostWrites, session: this.issue(session) } },
+      { properties: { lostWrites, session: this.issue(session) } },
     );
   }
 
@@ -132,7 +132,7 @@ export class Sessions {
       const token = part.trim();
       const session = this.known.get(token) ?? this.verify(token);
       if (!session)
-        throw new OperatingError('invalid_session', 'the session token was not issued by this system');
+        throw new OperatingError('invalid_session', 'the session token was not issued by this deployment');
       // A substring would keep the whole header in memory.
       if (token === tokens) this.known.add(token, session);
       combined = combineSessions(combined, session);

@@ -117,7 +117,7 @@ describe('strong reads of entities with one partition key', () => {
     expect(readsOf(world)).toEqual(['ap > us']);
   });
 
-  it('are repeated if they do not fit into one response', async () => {
+  it('are retried if they do not fit into one response', async () => {
     const limits = { undecidedBytesMax: 8_000_000 };
     const world = await withLeaders(allLead, { written: accounts, length: 100_000, limits });
     expect(idsOf(await read(world))).toEqual(accounts.map(({ id }) => id));

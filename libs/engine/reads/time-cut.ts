@@ -11,10 +11,10 @@ interface Bounds {
 }
 
 /**
- * Turns a time into sequence numbers. Timestamps grow along each stream, so a binary search finds the place, and the log needs
+ * The consistent cut at a time, as sequence numbers. Timestamps grow along each stream, so a binary search finds the place, and the log needs
  * no index by time. An instance searches each stream once. It is not for concurrent calls.
  *
- * A deleted event counts as the next stored one of its stream. So a cut is exact for stored events, and can lack deleted ones.
+ * A compacted event counts as the next stored one of its stream. So a cut is exact for stored events, and can be missing compacted ones.
  */
 export class TimeCut {
   private readonly streams = new Map<string, Bounds>();

@@ -54,7 +54,7 @@ async function started() {
     await world.run(Promise.all(regions.map((region) => world.region(region).stop())));
     for (const region of regions) releases.set(region, old);
     await Promise.all(snapshots.map((snapshot) => returnTo(world, snapshot)));
-    await world.clock.until(() => regions.every((one) => !world.region(one).refusal), 'all have joined');
+    await world.clock.until(() => regions.every((one) => !world.region(one).rejection), 'all have joined');
   };
   const expectEverywhere = async (entity: EntityRef, expected: object): Promise<void> => {
     await world.clock.advance(2_000);

@@ -5,9 +5,9 @@ import { buildConsensus } from '../consensus/build-consensus.js';
 import { LeaderAdmin } from '../consensus/leader-admin.js';
 import { MembershipAdmin } from '../consensus/membership-admin.js';
 import { TypeAdmin } from '../consensus/type-admin.js';
-import { AppliedTypes } from '../declarations/applied-types.js';
-import { buildDeclarations } from '../declarations/build-declarations.js';
-import { ComparisonResults } from '../declarations/comparison-results.js';
+import { AppliedTypes } from '../schemas/applied-types.js';
+import { buildSchemas } from '../schemas/build-schemas.js';
+import { ComparisonResults } from '../schemas/comparison-results.js';
 import { buildEscrow } from '../escrow/build-escrow.js';
 import { EscrowAdmin } from '../escrow/escrow-admin.js';
 import { buildExecutor, buildOwnedShards } from '../executor/build-executor.js';
@@ -45,7 +45,7 @@ export type Components = ReturnType<typeof buildComponents>;
 
 /** What the components report to their process. */
 export interface ProcessListener {
-  /** The database lacks an event that this region has signed. */
+  /** The database is missing an event that this region has signed. */
   readonly onLoss: (loss: string) => void;
   /** The region uses another database, or its database server was started. */
   readonly onDatabaseChange: (change: DatabaseChange) => void;
@@ -75,7 +75,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     receiver.policiesCompared(from);
     workQueue.replayEventsOf(from);
   };
-  const declarations = buildDeclarations(context, {
+  const schemas = buildSchemas(context, {
     owned,
     types,
     comparisonResults,
@@ -84,15 +84,15 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     onCompared: retryEventsOf,
     onLearned: () => context.allRegions.forEach(retryEventsOf),
   });
-  const { protocolVersions } = declarations;
-  const history = buildHistory(context, { owned, memory, declarations, replication });
+  const { protocolVersions } = schemas;
+  const history = buildHistory(context, { owned, memory, schemas, replication });
   const lostCommits = new LostCommits(context, { proofs, onLoss: listener.onLoss });
-  const antiEntropy = buildAntiEntropy(context, { owned, replication, declarations, lostCommits, links });
+  const antiEntropy = buildAntiEntropy(context, { owned, replication, schemas, lostCommits, links });
   const { cursors, staleness } = antiEntropy;
   const escrow = buildEscrow(context, {
     owned,
     memory,
-    declarations,
+    schemas,
     history,
     replication,
     antiEntropy,
@@ -103,7 +103,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const consensus = buildConsensus(context, {
     owned,
     memory,
-    declarations,
+    schemas,
     antiEntropy,
     escrow,
     requests,
@@ -120,7 +120,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     lostCommits,
     requests,
   });
-  const retention = buildRetention(context, { owned, declarations, replication, antiEntropy, ownCommands });
+  const retention = buildRetention(context, { owned, schemas, replication, antiEntropy, ownCommands });
   const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
   const queries = buildQueries(context, { antiEntropy, reads });
   const verification = buildVerification(context, {
@@ -148,7 +148,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 
   // The requests of other regions. This does not compile while a kind has no handler.
   const table: RequestTable = {
-    ...declarations.handlers,
+    ...schemas.handlers,
     ...escrow.handlers,
     ...consensus.handlers,
     ...lifecycle.handlers,
@@ -183,7 +183,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     workQueue,
     receiver,
     publisher,
-    agreement: declarations.agreement,
+    agreement: schemas.agreement,
     protocolVersions,
     cursors,
     leaders,
@@ -220,7 +220,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     transfers: escrow.transfers,
   });
   const knowledge = {
-    hasPolicyMismatch: (event: Event) => comparisonResults.isEventRefused(event),
+    hasPolicyMismatch: (event: Event) => comparisonResults.isEventRejected(event),
     arePoliciesCompared: (from: Actor) => comparisonResults.isCompared(from),
     actorOf: (from: string) => peerTracker.actorOf(from),
     causal: (shard: number) => cursors.vector(shard, 'causal'),
@@ -233,11 +233,11 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
       owned,
       memory,
       checkpoints: history.checkpoints,
-      knownTypes: declarations.knownTypes,
+      knownTypes: schemas.knownTypes,
       links,
       knowledge,
       onMoved() {
-        for (const address of owners.siblings) processRequests.notify(address, { kind: 'moved' });
+        for (const address of owners.peerProcesses) processRequests.notify(address, { kind: 'moved' });
       },
       onDatabaseChange: listener.onDatabaseChange,
     },
@@ -247,7 +247,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   /** Started in this order, and stopped in the reverse: work in progress ends while everything that it waits for still runs. */
   const runnables: readonly Runnable[] = [
     // No event is applied before the process has the types that its region has learned.
-    declarations.runnable,
+    schemas.runnable,
     // Everything below commits through it. It releases the shards when it stops, and another process takes them over at once.
     executor,
     // It saves its offsets when it stops, which needs the shards.
@@ -294,7 +294,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     sessions: reads.sessions,
     entityQueries: queries.entityQueries,
     eventHistory: reads.eventHistory,
-    pastReads: reads.pastReads,
+    pointInTimeReads: reads.pointInTimeReads,
     followedEvents,
     admission: writes.admission,
     commandHandler: writes.commandHandler,

@@ -14,11 +14,11 @@ it.each(['restored', 'empty'])(
 
     await world.restore('eu', kind === 'empty' ? world.emptyDatabase('eu') : snapshot.restartServer());
     await world.clock.until(
-      () => world.guarded('eu').process.refusal?.code === 'database_replaced',
+      () => world.guarded('eu').process.rejection?.code === 'database_replaced',
       'eu stops',
     );
     expect(await world.run(world.guarded('eu').join(true))).toMatchObject({ isApplied: true, missing: 1 });
-    await world.clock.until(() => world.guarded('eu').process.refusal === undefined, 'eu serves');
+    await world.clock.until(() => world.guarded('eu').process.rejection === undefined, 'eu serves');
 
     const { value } = await world.run(
       world.region('eu').read({ type: 'likes', id: 'a' }, { ...options, level: { kind: 'eventual' } }),

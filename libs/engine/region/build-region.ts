@@ -1,4 +1,4 @@
-import { DatabaseCopy } from '../lifecycle/copy/database-copy.js';
+import { DatabaseBootstrap } from '../lifecycle/bootstrap/database-bootstrap.js';
 import { DatabaseGuard } from '../lifecycle/database-guard.js';
 import { JoinCommand } from '../lifecycle/join-command.js';
 import type { GuardedPorts, RegionProcessConfig } from '../ports/region-ports.js';
@@ -30,21 +30,21 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
     lifecycle,
     lostCommits,
   };
-  const copy = new DatabaseCopy({
+  const bootstrap = new DatabaseBootstrap({
     ...shared,
-    target: ports.database.copy,
-    format: log.copySource.format,
+    target: ports.database.bootstrap,
+    format: log.bootstrapSource.format,
     timing: config.timing,
   });
   const guard = new DatabaseGuard({
     ...shared,
-    copy,
+    bootstrap,
     forks: process.forkCheck,
     renewals: () => process.renewals,
     start: () => process.start(),
     stop: () => process.stop(),
   });
-  const joinCommand = new JoinCommand({ ...shared, copy, guard });
+  const joinCommand = new JoinCommand({ ...shared, bootstrap, guard });
   return {
     process,
     join: (apply, statement) => joinCommand.run(apply, statement),

@@ -24,15 +24,15 @@ class CallCounter {
   private counted<T extends object>(region: string, port: string, target: T): T {
     return new Proxy(target, {
       get: (_target, key: keyof T & string) => {
-        const member: unknown = target[key];
-        if (typeof member !== 'function') return member;
+        const property: unknown = target[key];
+        if (typeof property !== 'function') return property;
         // These answer from memory.
-        if (key.startsWith('is')) return member.bind(target) as unknown;
+        if (key.startsWith('is')) return property.bind(target) as unknown;
         return (...args: readonly unknown[]): unknown => {
           const calls = this.counts.get(region);
           const name = `${port}.${key}`;
           calls?.set(name, (calls.get(name) ?? 0) + 1);
-          return member.apply(target, args) as unknown;
+          return property.apply(target, args) as unknown;
         };
       },
     });

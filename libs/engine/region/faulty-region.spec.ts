@@ -5,7 +5,7 @@ import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
-import { signSuccession } from '../protocol/succession.js';
+import { signReplacementRecord } from '../protocol/replacement-record.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 
 /* eu has a valid key and sends well-formed messages that no release sends. Then it stops. What the others have stored stays. */
@@ -58,7 +58,7 @@ it('a description does not replace a declared policy by one that no other region
     expect((await world.run(world.region(region).read(entity, wait))).value).toMatchObject({ count: 3 });
 });
 
-it('events under ever new actors do not make the other regions refuse each other', async () => {
+it('events under ever new actors do not make the other regions reject each other', async () => {
   const first = decodeEvent(
     Buffer.from(world.clusters.cluster('us').partition('eu', 0).records[0]!.value).toString(),
   )!;
@@ -76,7 +76,7 @@ it('events under ever new actors do not make the other regions refuse each other
     for (const region of ['us', 'ap']) await world.restart(region);
   }
   await stopEu();
-  expect(world.count('heartbeats_refused_total')).toBe(0);
+  expect(world.count('heartbeats_rejected_total')).toBe(0);
   expect(await shownInAp()).toMatchObject({ count: expect.any(Number) as number });
 });
 
@@ -86,7 +86,7 @@ it('a region that has named very many earlier databases can be removed, and the 
     kind: 'join',
     shard: 0,
     lastSeqs: [],
-    succession: signSuccession({ actor: 'eu~2', replaces }, signing),
+    replacementRecord: signReplacementRecord({ actor: 'eu~2', replaces }, signing),
   } as const;
   const ask = () => world.run(requestsOf('eu').one('us', join, { kind: 'joined', millisMax: 1_000 }));
   while (!(await ask()).isAccepted);

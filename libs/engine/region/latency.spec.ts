@@ -91,7 +91,7 @@ describe('an operation that cannot be guaranteed fails within 50 ms of its maxim
   const withoutLeader = ['not_leader', 'deadline_exceeded'];
   const withoutMajority = ['no_majority', 'not_caught_up', ...withoutLeader];
 
-  /** The operation gets a session with a write that its region lacks. */
+  /** The operation gets a session with a write that its region is missing. */
   it.each<readonly [string, string, (session: string) => Operation, readonly string[]]>([
     ['a quorum read', 'ap', () => read('likes', { level: { kind: 'quorum' } }), ['no_quorum']],
     ['a bounded read', 'ap', () => read('likes', { level: bounded }), ['too_stale']],

@@ -9,7 +9,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { SingleFlight } from '../runtime/single-flight.js';
 
 export interface ReadinessParts {
-  readonly lifecycle: Pick<RegionLifecycle, 'refusal'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'rejection'>;
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly owners: Pick<ShardOwners, 'isVacantSince' | 'isServerChecked'>;
@@ -19,9 +19,9 @@ export interface ReadinessParts {
 const vacantLeasesMax = 2;
 
 /**
- * Whether a balancer should send requests to this process.
+ * Whether a load balancer should send requests to this process.
  *
- * A shard that changes its owner is no reason against that: its commands wait for the new owner, and a balancer would take out all
+ * A shard that changes its owner is no reason against that: its commands wait for the new owner, and a load balancer would take out all
  * processes at once. A process that is not ready needs an owner for each shard and a checked database, also after an outage of
  * Postgres. Clients that returned sooner would wait for both.
  */
@@ -47,7 +47,7 @@ export class Readiness {
 
   private async findProblem(): Promise<OperatingError | undefined> {
     const { clockGuard, commitHealth, lifecycle } = this.parts;
-    const problem = lifecycle.refusal ?? commitHealth.problem;
+    const problem = lifecycle.rejection ?? commitHealth.problem;
     if (problem) return problem;
     if (!clockGuard.reading().isTrusted)
       return new OperatingError(

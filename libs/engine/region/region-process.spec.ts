@@ -44,7 +44,7 @@ describe('regions', () => {
     expect(world.count('duplicate_events_total')).toBeGreaterThan(0);
   });
 
-  it('refuse an entity id that is too long for an event, and accept the next command', async () => {
+  it('reject an entity id that is too long for an event, and accept the next command', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 1 });
     const long = world.run(
       world.region('eu').submit(world.incrementCommand('likes', '😀'.repeat(257), 1), wait),

@@ -7,7 +7,7 @@ import {
 } from '@atoll/core/sessions/session-token.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { covers, includes } from '@atoll/core/clocks/version-vector.js';
-import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
@@ -28,7 +28,7 @@ import type { LostCommits } from '../lifecycle/lost-commits.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Admission } from '../writes/admission.js';
 import { mapStorageErrors } from '../runtime/errors.js';
-import type { ChangedPage } from '../ports/past.js';
+import type { ChangedPage } from '../ports/point-in-time.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 import type { Heartbeat, EscrowRequest } from '../ports/peers.js';
 import type { Handover } from '../consensus/elections.js';
@@ -36,7 +36,7 @@ import { ChangeFeed, type FeedFilter } from '../feed/change-feed.js';
 import type {
   BarrierState,
   CallOptions,
-  ChangeNotice,
+  ChangeNotification,
   Command,
   ErasureStatus,
   Fork,
@@ -52,7 +52,7 @@ import type {
   EscrowOperationResult,
   RemovalReport,
   ServiceStatus,
-  StrongMembers,
+  VoterStatus,
   TypeMove,
   TypeMoveResult,
   TypeModes,
@@ -101,8 +101,8 @@ export class RegionProcess implements RegionService {
   }
 
   /** Why the process serves nothing now. */
-  get refusal(): OperatingError | undefined {
-    return this.lifecycle.refusal;
+  get rejection(): OperatingError | undefined {
+    return this.lifecycle.rejection;
   }
 
   get lifecycle(): RegionLifecycle {
@@ -161,8 +161,8 @@ export class RegionProcess implements RegionService {
   readonly handlers: PeerHandlers = {
     fetch: (range: EventRange) => this.components.antiEntropyHandlers.fetch(range),
     cursors: async (shard: number) => {
-      // The database may lack what this region had confirmed to store, and a majority of regions relies on that.
-      if (this.refusal) throw this.refusal;
+      // The database may be missing what this region had confirmed to store, and a majority of regions relies on that.
+      if (this.rejection) throw this.rejection;
       return this.components.antiEntropyHandlers.cursors(shard);
     },
     grantEscrow: (request: EscrowRequest) => this.components.transfers.grant(request),
@@ -206,17 +206,17 @@ export class RegionProcess implements RegionService {
   /** Whether the database fails for this process, and works for another one of the region. */
   async hasLostDatabaseAlone(): Promise<boolean> {
     const { owners, status } = this.components;
-    return owners.isDatabaseFailing && !this.refusal && (await status.hasAnyLease(owners.siblings));
+    return owners.isDatabaseFailing && !this.rejection && (await status.hasAnyLease(owners.peerProcesses));
   }
 
   submit(command: Command, options: WriteOptions): Promise<WriteOutcome> {
-    if (this.refusal) return Promise.reject(this.refusal);
+    if (this.rejection) return Promise.reject(this.rejection);
     return this.components.commandHandler.handle(command, options);
   }
 
   /** A read from memory costs no further promise. */
   async read(entity: EntityRef, options: ReadOptions): Promise<ReadOutcome> {
-    if (this.refusal) throw this.refusal;
+    if (this.rejection) throw this.rejection;
     const { reader } = this.components;
     return reader.readFromMemory(entity, options) ?? mapStorageErrors(() => reader.read(entity, options));
   }
@@ -238,26 +238,26 @@ export class RegionProcess implements RegionService {
   }
 
   query(...query: Parameters<RegionService['query']>): ReturnType<RegionService['query']> {
-    if (this.refusal) return Promise.reject(this.refusal);
+    if (this.rejection) return Promise.reject(this.rejection);
     return mapStorageErrors(() => this.components.entityQueries.query(...query));
   }
 
-  readPast(...query: Parameters<RegionService['readPast']>): Promise<ReadOutcome> {
-    if (this.refusal) return Promise.reject(this.refusal);
-    return mapStorageErrors(() => this.components.pastReads.read(...query));
+  readAt(...query: Parameters<RegionService['readAt']>): Promise<ReadOutcome> {
+    if (this.rejection) return Promise.reject(this.rejection);
+    return mapStorageErrors(() => this.components.pointInTimeReads.read(...query));
   }
 
   changedEntities(...query: Parameters<RegionService['changedEntities']>): Promise<ChangedPage> {
-    if (this.refusal) return Promise.reject(this.refusal);
-    return mapStorageErrors(() => this.components.pastReads.changed(...query));
+    if (this.rejection) return Promise.reject(this.rejection);
+    return mapStorageErrors(() => this.components.pointInTimeReads.changed(...query));
   }
 
   history(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]> {
     return mapStorageErrors(() => this.components.eventHistory.ofEntity(entity, page));
   }
 
-  deletedUntilMillis(entity: EntityRef): Promise<number | undefined> {
-    return mapStorageErrors(() => this.components.eventHistory.deletedUntilMillis(entity));
+  compactedUntilMillis(entity: EntityRef): Promise<number | undefined> {
+    return mapStorageErrors(() => this.components.eventHistory.compactedUntilMillis(entity));
   }
 
   erasures(entity: EntityRef): Promise<readonly ErasureStatus[]> {
@@ -358,7 +358,7 @@ export class RegionProcess implements RegionService {
 
   changes(
     { after, ...filter }: FeedFilter & { readonly after?: string },
-    deliver: (notice: ChangeNotice) => Promise<void>,
+    deliver: (notification: ChangeNotification) => Promise<void>,
   ): RunningFeed {
     const { context, workQueue, cursors, sessions, reader, followedEvents } = this.components;
     const parts = { workQueue, cursors, sessions, reader, followed: followedEvents };
@@ -419,12 +419,12 @@ export class RegionProcess implements RegionService {
     return mapStorageErrors(() => this.components.leaderAdmin.handover(shard, to, force));
   }
 
-  strongMembers(): Promise<StrongMembers> {
+  voters(): Promise<VoterStatus> {
     return mapStorageErrors(() => this.components.membershipAdmin.show());
   }
 
-  changeStrongMembers(
-    change: MemberChange,
+  changeVoters(
+    change: VoterChange,
     options: CallOptions & { readonly dryRun: boolean },
   ): Promise<MembershipChangeResult> {
     const { dryRun, maxWaitMillis } = options;
@@ -452,7 +452,7 @@ export class RegionProcess implements RegionService {
   }
 
   verify(request: VerificationRequest): Promise<VerificationStep> {
-    if (this.refusal) return Promise.reject(this.refusal);
+    if (this.rejection) return Promise.reject(this.rejection);
     return mapStorageErrors(() => this.components.verifications.step(request));
   }
 
@@ -461,7 +461,7 @@ export class RegionProcess implements RegionService {
   }
 
   repair(request: RepairRequest): Promise<RepairResult> {
-    if (this.refusal) return Promise.reject(this.refusal);
+    if (this.rejection) return Promise.reject(this.rejection);
     return mapStorageErrors(() => this.components.repair(request));
   }
 

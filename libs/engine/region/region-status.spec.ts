@@ -81,7 +81,7 @@ it('counts events that were received and cannot be stored as missing', async () 
   expect((await statusOf(world, 'eu')).links).toMatchObject([{ behindHere: writes }]);
 });
 
-it('does not know what a region lacks that is cut off', async () => {
+it('does not know what a region is missing during a partition', async () => {
   const world = await started();
   world.links.isolate('eu', ['us']);
   await writeInUs(world);

@@ -55,7 +55,7 @@ describe('a region that was taken out of the settings', () => {
     }
   });
 
-  it('keeps its units until an operator revokes them, and a refused command says so', async () => {
+  it('keeps its units until an operator revokes them, and a rejected command says so', async () => {
     const world = await started();
     await change(world, 'eu', 'stock', { field: 'units', op: 'increment', by: 30 });
     await change(world, 'us', 'stock', { field: 'units', op: 'increment', by: 5 });
@@ -63,7 +63,7 @@ describe('a region that was taken out of the settings', () => {
     await world.takeOut('eu');
     const began = world.clock.monotonicMillis();
     await expect(change(world, 'us', 'stock', { field: 'units', op: 'spend', by: 6 })).rejects.toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
       message: expect.stringContaining('atoll escrow revoke --from eu') as unknown,
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(1_000);
@@ -106,13 +106,13 @@ describe('a region that was taken out of the settings', () => {
     expect(await unitsIn(world, 'us', 'leased')).toMatchObject({ value: 0 });
   });
 
-  it('can be removed from the members of strong shards afterwards', async () => {
+  it('can be removed from the voters of strong shards afterwards', async () => {
     const world = await started(['us', 'eu', 'ap', 'sa']);
     const change = (kind: 'add' | 'remove', region: string): Promise<MembershipChangeResult> =>
       world.run(
         world
           .region('us')
-          .changeStrongMembers(
+          .changeVoters(
             kind === 'add' ? { kind, region, isWitness: false } : { kind, region, isStopped: false },
             { dryRun: false, maxWaitMillis: 20_000 },
           ),
@@ -120,7 +120,7 @@ describe('a region that was taken out of the settings', () => {
     await change('remove', 'sa');
     await world.converged();
     await world.takeOut('eu');
-    expect((await change('remove', 'eu')).after.members).toEqual(['ap', 'us']);
+    expect((await change('remove', 'eu')).after.voters).toEqual(['ap', 'us']);
     await expect(change('add', 'eu')).rejects.toMatchObject({ code: 'invalid_request' });
     await expect(change('remove', 'xx')).rejects.toMatchObject({ code: 'invalid_request' });
   });

@@ -108,7 +108,7 @@ describe('a conflict is resolved by a later write that had seen both sides', () 
     expect((await doc.world.run(doc.world.region('eu').read(entity, wait))).openConflicts).toEqual([]);
   });
 
-  it('but not by a write with an observed version that lacks a side', async () => {
+  it('but not by a write with an observed version that is missing a side', async () => {
     const doc = await Doc.open();
     const { seen } = await doc.write('us', [set('title', 'old')]);
     await doc.apart(async () => {
@@ -211,7 +211,7 @@ describe('the resolution of a conflict by its id', () => {
     );
   };
 
-  it('is refused without a version if the field has further values, and lists them', async () => {
+  it('is rejected without a version if the field has further values, and lists them', async () => {
     const doc = await Doc.open();
     await doc.apart(async () => {
       for (const region of regions) await doc.write(region, [set('slot', region)]);
@@ -230,7 +230,7 @@ describe('the resolution of a conflict by its id', () => {
     expect(await doc.open()).toBe(0);
   });
 
-  it('without a version replaces both sides, and can be repeated', async () => {
+  it('without a version replaces both sides, and can be retried', async () => {
     const doc = await Doc.open();
     await doc.apart(async () => {
       for (const region of ['eu', 'us']) await doc.write(region, [set('slot', region)]);
@@ -244,7 +244,7 @@ describe('the resolution of a conflict by its id', () => {
     expect(await doc.open()).toBe(0);
   });
 
-  it('is refused if the write would not resolve the conflict', async () => {
+  it('is rejected if the write would not resolve the conflict', async () => {
     const doc = await Doc.open();
     const { seen } = await doc.write('us', [set('slot', 'old')]);
     await doc.apart(async () => {

@@ -37,7 +37,7 @@ it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation
   ['a text', 'body', 'Hello', splice(0, 'Oops'), ['retry', splice(4, 'Hello')]],
   ['a set', 'tags', [], tag('remove'), [tag('add'), 'retry']],
 ])(
-  'keeps what the client of a repeated command was told, after the region of its first copy returns: %s',
+  'keeps what the client of a retried command was told, after the region of its first attempt returns: %s',
   async (_name, field, expected, retried, inEu) => {
     const world = await MemoryWorld.started({ regions, types: new Map([['doc', type]]), shards: 1 });
     const mutationId = world.newMutationId('us');
@@ -61,7 +61,7 @@ it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation
     for (const region of regions) {
       expect([region, await shown(region)]).toEqual([region, expected]);
       const open = await world.run(world.region(region).conflicts({ limit: 10, onlyUnresolved: true }));
-      expect(open, 'the repeated command had seen what it replaced').toEqual([]);
+      expect(open, 'the retried command had seen what it replaced').toEqual([]);
     }
   },
 );

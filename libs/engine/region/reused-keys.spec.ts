@@ -90,8 +90,8 @@ it.each(['us', 'eu'])(
 
     const statusOf = (caller?: string) => world.run(world.region('us').writeStatus(mutationId, caller));
     expect(await statusOf('another-service')).toBeUndefined();
-    expect((await statusOf('billing'))?.copies).toEqual([expect.objectContaining({ region: second })]);
-    expect((await statusOf('cart-service'))?.copies).toEqual([expect.objectContaining({ region: 'us' })]);
+    expect((await statusOf('billing'))?.attempts).toEqual([expect.objectContaining({ region: second })]);
+    expect((await statusOf('cart-service'))?.attempts).toEqual([expect.objectContaining({ region: 'us' })]);
     expect(await statusOf()).toBeDefined();
   },
 );

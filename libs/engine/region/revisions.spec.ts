@@ -183,7 +183,7 @@ describe('when only eu has another policy, and has written the field', () => {
     return async (next?: AnyPolicy): Promise<void> => {
       releases.set('eu', release(next));
       await returnTo(world, snapshot);
-      await world.clock.until(() => !world.region('eu').refusal, 'eu has joined');
+      await world.clock.until(() => !world.region('eu').rejection, 'eu has joined');
     };
   }
 
@@ -240,7 +240,7 @@ describe('a region that starts with another policy than it has learned, and know
   });
 });
 
-it('a region holds back only the entity if a custom policy that it lacks has replaced an applied one', async () => {
+it('a region holds back only the entity if an unknown custom policy has replaced an applied one', async () => {
   const longest = custom({
     name: 'longest',
     version: 1,

@@ -199,7 +199,7 @@ describe('a release in one region', () => {
     const nowMillis = (): number => world.clock.wallMillis();
     const empty = new MemoryDatabase({ region: 'eu', actor: 'eu~empty', shards: 2, nowMillis });
     await world.restore('eu', empty.withActor('eu~2', ['eu~1']));
-    await world.clock.until(() => world.region('eu').refusal === undefined, 'eu has joined');
+    await world.clock.until(() => world.region('eu').rejection === undefined, 'eu has joined');
     expect(await everywhere()).toEqual({
       value: { title: 'second', state: 'checked', tags: ['red'], stock: 5 },
       quarantined: 0,
@@ -362,7 +362,7 @@ describe('a field that two releases declare differently', () => {
     expect(await everywhere()).toMatchObject({ value: { title: 'goes on', tags: ['red'] }, quarantined: 0 });
   });
 
-  it('is refused also before the first heartbeat names the other region', async () => {
+  it('is rejected also before the first heartbeat names the other region', async () => {
     await deploy('us', withTags(addWinsSet()));
     await write('us', add);
     await everywhere();

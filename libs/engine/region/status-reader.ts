@@ -7,7 +7,7 @@ import type { ClockGuard } from '../executor/clock-guard.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Publisher } from '../replication/publisher.js';
 import type { Receiver } from '../replication/receiver.js';
-import type { PolicyAgreement } from '../declarations/policy-agreement.js';
+import type { PolicyAgreement } from '../schemas/policy-agreement.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
 import type { CommitHealth } from '../executor/commit-health.js';
@@ -30,7 +30,7 @@ import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { OperationsReader } from './operations-reader.js';
-import type { ProtocolVersions } from '../declarations/protocol-versions.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface StatusReaderParts {
   readonly workQueue: WorkQueue;
@@ -45,10 +45,10 @@ export interface StatusReaderParts {
   readonly leaders: Pick<LeaderTracker, 'activeLeaderOf'>;
   readonly indexBuilder: Pick<IndexBuilder, 'status'>;
   readonly operations: OperationsReader;
-  readonly protocolVersions: Pick<ProtocolVersions, 'refusalOf'>;
+  readonly protocolVersions: Pick<ProtocolVersions, 'rejectionOf'>;
   readonly staleness: Pick<Staleness, 'age' | 'since'>;
   readonly processRequests: Pick<ProcessRequests, 'one'>;
-  readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state' | 'refusal'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state' | 'rejection'>;
   readonly forks: Pick<Forks, 'lastFound'>;
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
 }
@@ -99,7 +99,7 @@ export class StatusReader {
       process: processId,
       uptimeMillis: Math.round(nowMillis - this.startedMillis),
       owned: states.filter(({ leaseUntilMillis }) => leaseUntilMillis > nowMillis).map(({ shard }) => shard),
-      problem: (lifecycle.refusal ?? commitHealth.problem)?.message ?? null,
+      problem: (lifecycle.rejection ?? commitHealth.problem)?.message ?? null,
       isolated: this.isIsolated(),
       clock: { isTrusted, disagreements },
       pending: states.reduce((sum, { unapplied }) => sum + unapplied.pending, 0),
@@ -237,7 +237,7 @@ export class StatusReader {
       behindThere,
       publishBacklog: publisher.backlog(region),
       incompatibleTypes: agreement.incompatibleWith(region),
-      incompatibleVersion: this.parts.protocolVersions.refusalOf(region) ?? null,
+      incompatibleVersion: this.parts.protocolVersions.rejectionOf(region) ?? null,
     };
   }
 

@@ -34,7 +34,7 @@ async function operationsIn(world: MemoryWorld, region: string): Promise<readonl
 
 async function stop(world: MemoryWorld, region: string): Promise<void> {
   await world.run(world.guarded(region).stop());
-  for (const member of world.network.of(region)) member.crash();
+  for (const peers of world.network.of(region)) peers.crash();
   await world.clock.advance(silenceMillis);
 }
 
@@ -56,8 +56,8 @@ async function follow(world: MemoryWorld, steps: readonly OperatorStep[]): Promi
   for (const step of steps) {
     const us = world.region('us');
     if (step.action === 'move') await world.run(us.moveType({ ...step, dryRun: false }, wait));
-    else if (step.action === 'change-members')
-      await world.run(us.changeStrongMembers(step.change, { dryRun: false, ...wait }));
+    else if (step.action === 'change-voters')
+      await world.run(us.changeVoters(step.change, { dryRun: false, ...wait }));
     else if (step.action === 'start') await world.start(step.region);
     else if (step.action === 'stop') await stop(world, step.region);
     else if (step.action === 'take-out') await world.takeOut(step.region);
@@ -205,7 +205,7 @@ describe('a removal', () => {
     await world.start('eu');
     await stop(world, 'ap');
     await expect(world.run(world.guarded('eu').join(true))).rejects.toThrow("'ap' does not respond");
-    expect(world.guarded('eu').process.refusal).toBeUndefined();
+    expect(world.guarded('eu').process.rejection).toBeUndefined();
     expect((await operationsIn(world, 'us'))[0]?.back).toEqual([
       { action: 'start', region: 'ap' },
       { action: 'join', region: 'eu' },
@@ -291,7 +291,7 @@ it('a removed region shows until its units are revoked and the settings do not n
   ]);
   const operations = await operationsIn(world, 'us');
   expect(operations).toMatchObject([
-    { operation: 'close-region', forward: [{ action: 'change-members' }, { action: 'take-out' }] },
+    { operation: 'close-region', forward: [{ action: 'change-voters' }, { action: 'take-out' }] },
     { operation: 'revoke-escrow', subject: 'eu', back: [] },
   ]);
   await follow(world, operations[0]!.forward);
@@ -306,7 +306,7 @@ it('a join names the region that it waits for, in the region that joins and in t
   await world.converged();
   await world.restore('eu', world.emptyDatabase('eu'));
   await world.clock.until(
-    () => world.guarded('eu').process.refusal?.code === 'database_replaced',
+    () => world.guarded('eu').process.rejection?.code === 'database_replaced',
     'eu stops',
   );
   expect(await operationsIn(world, 'eu')).toEqual([]);
@@ -322,19 +322,19 @@ it('a join names the region that it waits for, in the region that joins and in t
   for (const region of regions) expect(await operationsIn(world, region)).toEqual([]);
 });
 
-it('a change of the members shows until every shard has a leader of the new ones', async () => {
+it('a change of the voters shows until every shard has a leader of the new ones', async () => {
   const world = await started({ types: withSeats, shards: 8 });
   await world.clock.advance(5_000);
   const change = { kind: 'remove', region: 'eu', isStopped: false } as const;
-  await world.run(world.region('us').changeStrongMembers(change, { dryRun: false, ...wait }));
+  await world.run(world.region('us').changeVoters(change, { dryRun: false, ...wait }));
   world.links.isolate('us', ['ap', 'eu']);
   await world.clock.advance(silenceMillis);
   expect(await operationsIn(world, 'us')).toMatchObject([
     {
-      operation: 'change-members',
+      operation: 'change-voters',
       subject: 'eu',
       forward: [{ region: 'ap' }, { region: 'eu' }],
-      back: [{}, {}, { action: 'change-members', change: { kind: 'add', region: 'eu', isWitness: false } }],
+      back: [{}, {}, { action: 'change-voters', change: { kind: 'add', region: 'eu', isWitness: false } }],
     },
   ]);
   world.links.healAll();

@@ -1,8 +1,8 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
-import type { MemberChange, Membership } from '@atoll/core/consensus/membership.js';
+import type { VoterChange, Membership } from '@atoll/core/consensus/membership.js';
 import type { ShardOwner } from '../ports/event-log.js';
-import type { LinkStatus, StrongMembers, TypeModes } from '../ports/service.js';
+import type { LinkStatus, VoterStatus, TypeModes } from '../ports/service.js';
 import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
@@ -16,11 +16,11 @@ export interface OperationFacts {
   /** All shards of this region. */
   readonly shards: readonly ShardOwner[];
   /** Of the other regions that have responded just now. */
-  readonly responses: ReadonlyMap<string, Pick<DatabaseResponse, 'removed' | 'succession'>>;
+  readonly responses: ReadonlyMap<string, Pick<DatabaseResponse, 'removed' | 'replacementRecord'>>;
   /** By other region: its database, if that had not joined at its last heartbeat. */
   readonly joining: ReadonlyMap<string, Actor>;
   /** `undefined` if no shard has ever had a leader. */
-  readonly strong: (StrongMembers & { readonly previous: Membership | undefined }) | undefined;
+  readonly strong: (VoterStatus & { readonly previous: Membership | undefined }) | undefined;
   readonly types: readonly TypeModes[];
   /** Removed regions that still have units of bounded counters. */
   readonly escrowHolders: readonly string[];
@@ -34,7 +34,7 @@ export function unfinishedOperations(facts: OperationFacts): readonly Unfinished
     ...[...new Set([...allRegions(facts), ...removed])].flatMap((subject) => removalOf(subject, facts) ?? []),
     ...allRegions(facts).flatMap((subject) => joinOf(subject, facts) ?? []),
     ...facts.escrowHolders.map((subject) => revocationOf(subject, facts)),
-    ...memberChanges(facts),
+    ...voterChanges(facts),
     ...facts.types.flatMap((modes) => moveOf(modes, facts) ?? []),
     ...deploys(facts),
   ];
@@ -93,8 +93,8 @@ function closingOf(
   remaining: readonly string[],
   facts: OperationFacts,
 ): UnfinishedOperation {
-  const members = facts.strong?.membership.members ?? [];
-  const change = { kind: 'remove', region: subject, isStopped: members.length === 2 } as const;
+  const voters = facts.strong?.membership.voters ?? [];
+  const change = { kind: 'remove', region: subject, isStopped: voters.length === 2 } as const;
   return {
     operation: 'close-region',
     subject,
@@ -103,7 +103,7 @@ function closingOf(
     pendingShards: [],
     isHarmful: false,
     forward: [
-      ...(members.includes(subject) ? [{ action: 'change-members', change } as const] : []),
+      ...(voters.includes(subject) ? [{ action: 'change-voters', change } as const] : []),
       { action: 'take-out', region: subject },
     ],
     back: [
@@ -122,11 +122,11 @@ function joinOf(subject: string, facts: OperationFacts): UnfinishedOperation | u
   const others = allRegions(facts).filter((one) => one !== subject && !isRemovedByAll(one, facts));
   const isOwn = subject === region;
   const open = shards.filter(({ actors }) =>
-    isOwn ? !actors.isJoined : actors.successions.get(subject)?.actor !== actor,
+    isOwn ? !actors.isJoined : actors.replacementRecords.get(subject)?.actor !== actor,
   );
   // Only the region that joins learns whether a third one has accepted it.
   const doneIn = others.filter((one) =>
-    isOwn ? responses.get(one)?.succession?.actor === actor : one === region && open.length === 0,
+    isOwn ? responses.get(one)?.replacementRecord?.actor === actor : one === region && open.length === 0,
   );
   return {
     operation: 'join-region',
@@ -156,41 +156,41 @@ function revocationOf(subject: string, { region }: OperationFacts): UnfinishedOp
   };
 }
 
-/** A change of the members is decided at once. Each shard then needs an election with the old and the new members. */
-function memberChanges(facts: OperationFacts): readonly UnfinishedOperation[] {
+/** A change of the voters is decided at once. Each shard then needs an election with the old and the new voters. */
+function voterChanges(facts: OperationFacts): readonly UnfinishedOperation[] {
   const { strong } = facts;
   if (!strong?.previous) return [];
   const { membership: latest, previous, shards } = strong;
   const open = shards.filter(
     ({ promised, decided }) => !sameEpoch(promised, noEpoch) && decided.membership < latest.number,
   );
-  const voters = [...new Set([...previous.members, ...latest.members])].sort();
+  const voters = [...new Set([...previous.voters, ...latest.voters])].sort();
   const subject = voters.find((one) => roleOf(one, previous) !== roleOf(one, latest));
   if (open.length === 0 || subject === undefined) return [];
   const running = voters.filter((one) => !latest.stopped.includes(one) && !isRemovedByAll(one, facts));
   const before = roleOf(subject, previous);
-  const change: MemberChange =
+  const change: VoterChange =
     before === 'none'
       ? { kind: 'remove', region: subject, isStopped: false }
       : { kind: 'add', region: subject, isWitness: before === 'witness' };
   const reach = stepsToReach(running, facts);
   return [
     {
-      operation: 'change-members',
+      operation: 'change-voters',
       subject,
       doneIn: [],
       pendingIn: [facts.region],
       pendingShards: open.map(({ shard }) => shard),
       isHarmful: false,
       forward: reach,
-      back: running.includes(subject) ? [...reach, { action: 'change-members', change }] : [],
+      back: running.includes(subject) ? [...reach, { action: 'change-voters', change }] : [],
     },
   ];
 }
 
-function roleOf(region: string, { members, witnesses }: Membership): 'none' | 'witness' | 'member' {
-  if (!members.includes(region)) return 'none';
-  return witnesses.includes(region) ? 'witness' : 'member';
+function roleOf(region: string, { voters, witnesses }: Membership): 'none' | 'witness' | 'replica' {
+  if (!voters.includes(region)) return 'none';
+  return witnesses.includes(region) ? 'witness' : 'replica';
 }
 
 function moveOf({ type, shards }: TypeModes, facts: OperationFacts): UnfinishedOperation | undefined {

@@ -52,7 +52,7 @@ async function likeEverywhere(): Promise<readonly unknown[]> {
   return (await world.run(Promise.all(reads))).map(({ value }) => value?.count);
 }
 
-async function refusalsOf(region: string): Promise<readonly (string | null)[]> {
+async function rejectionsOf(region: string): Promise<readonly (string | null)[]> {
   const { links } = await world.run(world.region(region).localStatus());
   return links.map(({ incompatibleVersion }) => incompatibleVersion);
 }
@@ -63,16 +63,16 @@ it('regions replicate while one after the other gets the next version', async ()
   for (const region of ['eu', 'ap']) await upgrade(region, second);
   await upgrade('us', third);
   expect(await likeEverywhere()).toEqual([6, 6, 6]);
-  expect(await refusalsOf('us')).toEqual([null, null]);
+  expect(await rejectionsOf('us')).toEqual([null, null]);
 });
 
 describe('a region that skips a version', () => {
   const reason =
     'eu has protocol version 1 and needs at least 1, but us has protocol version 3 and needs at least 2';
 
-  it('is refused with an error that names both versions', async () => {
+  it('is rejected with an error that names both versions', async () => {
     await upgrade('us', third);
-    expect(await refusalsOf('eu')).toEqual([reason, null]);
+    expect(await rejectionsOf('eu')).toEqual([reason, null]);
     const { handlers } = world.region('eu');
     const request = encodeRequest({ kind: 'status', shard: 0 }, testHashing);
     const response = await world.run(handlers.request('us', request));
@@ -93,16 +93,16 @@ describe('a region that skips a version', () => {
     expect(await likeEverywhere()).toEqual([1, 2, 2]);
     await upgrade('us', first);
     expect(await likeEverywhere()).toEqual([6, 6, 6]);
-    expect(await refusalsOf('eu')).toEqual([null, null]);
+    expect(await rejectionsOf('eu')).toEqual([null, null]);
   });
 
-  it('stays refused although a third region works with both versions', async () => {
+  it('stays rejected although a third region works with both versions', async () => {
     await upgrade('ap', second);
     await upgrade('us', third);
     expect(await likeEverywhere()).toEqual([2, 2, 3]);
   });
 
-  it('stays refused, also when it has stopped', async () => {
+  it('stays rejected, also when it has stopped', async () => {
     await upgrade('us', third);
     await increment('us', 'likes');
     await world.clock.advance(1_000);
@@ -121,16 +121,16 @@ describe('a region that skips a version', () => {
     await expect(increment('us', 'seats')).rejects.toMatchObject({ retryable: true });
   });
 
-  it('is refused as long as one of its processes has that version', async () => {
+  it('is rejected as long as one of its processes has that version', async () => {
     protocols.set('us#2', third);
     await world.start('us', 2);
     await world.clock.advance(5_000);
     for (let checks = 0; checks < 10; checks += 1) {
       await world.clock.advance(35);
-      expect(await refusalsOf('eu')).toEqual([reason, null]);
+      expect(await rejectionsOf('eu')).toEqual([reason, null]);
     }
     await world.run(world.region('us#2').stop());
     await world.clock.advance(5_000);
-    expect(await refusalsOf('eu')).toEqual([null, null]);
+    expect(await rejectionsOf('eu')).toEqual([null, null]);
   });
 });

@@ -7,8 +7,8 @@ import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 
-/** The refused events in the topic of one region. */
-interface Refusals {
+/** The rejected events in the topic of one region. */
+interface Rejections {
   /** Of the last one. */
   readonly actor: Actor;
   readonly shard: number;
@@ -18,19 +18,19 @@ interface Refusals {
 
 /** Regions that first started without each other have not accepted each other. They fetch the first events within this time. */
 const graceMillis = 3_000;
-/** How long the problem is shown after the last refused event. */
+/** How long the problem is shown after the last rejected event. */
 const shownMillis = 10 * 60_000;
 const reviewMillis = 1_000;
 
 /**
- * Refuses events from Kafka whose actor no region of this system has accepted, and reports them (PROTOCOL §15). Refusing loses
+ * Rejects events from Kafka whose actor no region of this deployment has accepted, and reports them (PROTOCOL §15). Rejecting loses
  * nothing that a region stores: that is fetched.
  */
 export class AcceptedActors {
   private readonly reports = new WeakMap<ShardState, ShardReports>();
   /** By region. */
-  private readonly refusals = new Map<string, Refusals>();
-  /** Runs from the first refusal on. */
+  private readonly rejections = new Map<string, Rejections>();
+  /** Runs from the first rejection on. */
   private reviews: Interval | undefined;
 
   constructor(
@@ -48,9 +48,9 @@ export class AcceptedActors {
     if (this.isAccepted(state, actor)) return true;
     const { clock, telemetry } = this.context;
     const lastMillis = clock.monotonicMillis();
-    const { firstMillis = lastMillis } = this.refusals.get(regionOf(actor)) ?? {};
-    this.refusals.set(regionOf(actor), { actor, shard: state.shard, firstMillis, lastMillis });
-    telemetry.count('records_refused_total', { reason: 'unaccepted_actor' });
+    const { firstMillis = lastMillis } = this.rejections.get(regionOf(actor)) ?? {};
+    this.rejections.set(regionOf(actor), { actor, shard: state.shard, firstMillis, lastMillis });
+    telemetry.count('records_rejected_total', { reason: 'unaccepted_actor' });
     if (!this.reviews) {
       this.reviews = new Interval(clock, reviewMillis, () => this.review());
       this.reviews.start();
@@ -72,17 +72,17 @@ export class AcceptedActors {
     const { clock, identity, telemetry } = this.context;
     const nowMillis = clock.monotonicMillis();
     const problems: DeploymentProblem[] = [];
-    for (const [region, { actor, shard, firstMillis, lastMillis }] of this.refusals) {
+    for (const [region, { actor, shard, firstMillis, lastMillis }] of this.rejections) {
       const state = this.parts.workQueue.stateOf(shard);
       if (nowMillis - lastMillis > shownMillis || (state && this.isAccepted(state, actor)))
-        this.refusals.delete(region);
+        this.rejections.delete(region);
       else if (nowMillis - firstMillis >= graceMillis)
         problems.push({
           subject: `Kafka of ${identity.region}`,
           severity: 'warning',
-          problem: `The topic of region ${region} has events of ${actor}, which no region of system '${identity.system}' has accepted. They are refused`,
+          problem: `The topic of region ${region} has events of ${actor}, which no region of deployment '${identity.deployment}' has accepted. They are rejected`,
           remedy:
-            'Another system has the same name and keys, and writes to this cluster. Stop it, and give it its own ATOLL_SYSTEM and keys',
+            'Another deployment has the same name and keys, and writes to this cluster. Stop it, and give it its own ATOLL_DEPLOYMENT and keys',
         });
     }
     telemetry.report('accepted actors', problems);

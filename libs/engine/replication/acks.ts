@@ -11,7 +11,7 @@ import { streamKey } from '../runtime/stream-key.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface AckTrackerParts {
-  readonly owners: Pick<ShardOwners, 'siblings'>;
+  readonly owners: Pick<ShardOwners, 'peerProcesses'>;
   readonly processRequests: Pick<ProcessRequests, 'notify'>;
 }
 
@@ -43,7 +43,8 @@ export class AckTracker {
   ) {
     context.peers.onAck((region, ack) => {
       this.receive(region, ack);
-      for (const address of owners.siblings) processRequests.notify(address, { kind: 'ack', region, ...ack });
+      for (const address of owners.peerProcesses)
+        processRequests.notify(address, { kind: 'ack', region, ...ack });
     });
   }
 

@@ -25,7 +25,12 @@ export function buildReplication(
 ) {
   const { limits, identity, auth, hashing } = context;
   const peerTracker = new PeerTracker(context, { workQueue, owners });
-  const proofs = new OriginProofs({ system: identity.system, region: identity.region, auth, hashing });
+  const proofs = new OriginProofs({
+    deployment: identity.deployment,
+    region: identity.region,
+    auth,
+    hashing,
+  });
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
   const acceptedActors = new AcceptedActors(context, { workQueue });

@@ -10,7 +10,7 @@ export interface ConsumerParts {
 }
 
 /**
- * Reads the partitions of this process's shards from the local cluster, each from the first record that the shard lacks
+ * Reads the partitions of this process's shards from the local cluster, each from the first record that the shard is missing
  * (PROTOCOL §13). A database that replaces an earlier one also reads the topic of its own region, which may have events that no
  * region stores (PROTOCOL §9).
  */

@@ -143,7 +143,7 @@ export class MissingRanges {
     for (const key of this.ignored.keys()) if (key.startsWith(`${shard} `)) this.ignored.delete(key);
   }
 
-  /** Number of events that a region is believed to store and this process still lacks. */
+  /** Number of events that a region is believed to store and this process still is missing. */
   behind(region: string, nextSeq: (shard: number, actor: Actor) => number): number {
     let events = 0;
     for (const range of this.byStream.values()) {

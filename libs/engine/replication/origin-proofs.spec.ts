@@ -24,16 +24,16 @@ describe('proofs of origin', () => {
     expect(proofsOf('eu').isProven('us', hashes[5]!, forged)).toBe(false);
   });
 
-  it('name their system, which cannot be replaced', () => {
+  it('name their deployment, which cannot be replaced', () => {
     const staging = new OriginProofs({
-      system: 'staging',
+      deployment: 'staging',
       region: 'us',
       auth: testAuth('us'),
       hashing: testHashing,
     });
     const [foreign, own] = [staging, proofsOf('us')].map((proofs) => proofs.create(hashes)[0]!);
     const eu = proofsOf('eu');
-    expect([eu.isOfThisSystem(own!), eu.isOfThisSystem(foreign!)]).toEqual([true, false]);
+    expect([eu.isOfThisDeployment(own!), eu.isOfThisDeployment(foreign!)]).toEqual([true, false]);
     expect(eu.isProven('us', hashes[0]!, foreign!)).toBe(true);
     const renamed = Buffer.concat([foreign!.subarray(0, 64), own!.subarray(64)]);
     expect(eu.isProven('us', hashes[0]!, renamed)).toBe(false);

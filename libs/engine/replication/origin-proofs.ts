@@ -1,6 +1,6 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import type { EventBytes } from '@atoll/core/events/event.js';
-import { defaultSystem } from '@atoll/core/lifecycle/system-name.js';
+import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { Hashing, RecordAuth } from '../ports/record-auth.js';
 
@@ -11,8 +11,8 @@ import type { Hashing, RecordAuth } from '../ports/record-auth.js';
 const hashesMax = 8;
 const hashBytes = 32;
 const signatureBytes = 64;
-/** The first bytes of the hash of the system's name. */
-const systemBytes = 8;
+/** The first bytes of the hash of the deployment's name. */
+const deploymentBytes = 8;
 
 /** Verified proofs to remember: those of the records that one request contained. */
 const verifiedMax = 1024;
@@ -29,24 +29,26 @@ const noProof = new Uint8Array();
  * Each event contains the hash of its predecessor. So a signature over the hash of one event covers the whole stream up to
  * that event. A proof is such a signature, over one hash or up to eight of different streams, followed by these hashes.
  *
- *     signature (64 bytes) | system (8 bytes) | hashes (32 bytes each)
+ *     signature (64 bytes) | deployment (8 bytes) | hashes (32 bytes each)
  *
- * The signature also covers the system. A proof names it, so the stored proofs of a copy stay valid under another name (PROTOCOL §15).
+ * The signature also covers the deployment. A proof names it, so the stored proofs of a clone stay valid under another name (PROTOCOL §15).
  */
 export class OriginProofs {
   private readonly verified = new Set<string>();
-  private readonly system: Uint8Array;
+  private readonly deployment: Uint8Array;
 
   constructor(
     private readonly parts: {
-      readonly system?: string;
+      readonly deployment?: string;
       readonly region: string;
       readonly auth: RecordAuth;
       readonly hashing: Hashing;
     },
   ) {
-    const { hashing, system = defaultSystem } = parts;
-    this.system = hashing.fromHex(hashing.sha256Hex(hashing.utf8(system))).subarray(0, systemBytes);
+    const { hashing, deployment = defaultDeployment } = parts;
+    this.deployment = hashing
+      .fromHex(hashing.sha256Hex(hashing.utf8(deployment)))
+      .subarray(0, deploymentBytes);
   }
 
   /** A proof for each hash of an event of this region. */
@@ -55,25 +57,25 @@ export class OriginProofs {
     const proofs: Uint8Array[] = [];
     for (let from = 0; from < hashes.length; from += hashesMax) {
       const covered = hashes.slice(from, from + hashesMax);
-      const bytes = concatBytes(this.system, hashing.fromHex(covered.join('')));
+      const bytes = concatBytes(this.deployment, hashing.fromHex(covered.join('')));
       const proof = concatBytes(auth.sign(this.signedBytes(bytes)), bytes);
       for (let count = 0; count < covered.length; count += 1) proofs.push(proof);
     }
     return proofs;
   }
 
-  /** Whether the proof names this system. Records of Kafka need that. What a region stores may come from a copied database. */
-  isOfThisSystem(proof: Uint8Array): boolean {
-    return this.system.every((byte, index) => proof[signatureBytes + index] === byte);
+  /** Whether the proof names this deployment. Records of Kafka need that. What a region stores may come from a cloned database. */
+  isOfThisDeployment(proof: Uint8Array): boolean {
+    return this.deployment.every((byte, index) => proof[signatureBytes + index] === byte);
   }
 
-  /** Whether `region` created the event with this hash, and so all of the stream before it, in the system that the proof names. */
+  /** Whether `region` created the event with this hash, and so all of the stream before it, in the deployment that the proof names. */
   isProven(region: string, hash: string, proof: Uint8Array): boolean {
     const { auth, hashing } = this.parts;
-    const length = proof.length - signatureBytes - systemBytes;
+    const length = proof.length - signatureBytes - deploymentBytes;
     if (length < hashBytes || length > hashesMax * hashBytes || length % hashBytes !== 0) return false;
     const signed = proof.subarray(signatureBytes);
-    if (!containsHash(signed.subarray(systemBytes), hashing.fromHex(hash))) return false;
+    if (!containsHash(signed.subarray(deploymentBytes), hashing.fromHex(hash))) return false;
     const key = `${region} ${hashing.base64Url(proof)}`;
     if (this.verified.has(key)) return true;
     if (!auth.verify(region, this.signedBytes(signed), proof.subarray(0, signatureBytes))) return false;

@@ -119,7 +119,7 @@ export class PublishQueue {
     return events;
   }
 
-  /** Events that were sent and that the region is not known to store. Shards that `storedByShard` lacks do not count. */
+  /** Events that were sent and that the region is not known to store. Shards without an entry in `storedByShard` do not count. */
   unconfirmed(storedByShard: ReadonlyMap<number, number>): number {
     let events = 0;
     for (const [shard, { next }] of this.shards) {

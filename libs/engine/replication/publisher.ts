@@ -7,7 +7,7 @@ import type { ShardState } from '../shard/shard-state.js';
 import { Signal } from '../runtime/signal.js';
 import type { Limits } from '../ports/limits.js';
 import { sleep } from '../ports/clock.js';
-import { lastDeletedVector } from '../ports/retention-log.js';
+import { lastCompactedVector } from '../ports/retention-log.js';
 import { TransportUnavailable, type OutgoingRecord } from '../ports/transport.js';
 import type { OriginProofs } from './origin-proofs.js';
 import { PublishQueue, type PublishRange, type PublishRun } from './publish-queue.js';
@@ -243,13 +243,13 @@ export class Publisher {
     }
   }
 
-  /** The log lacks the first event of a run. Every region has the events up to the last deleted one. @throws LogUnavailable */
+  /** The log is missing the first event of a run. Every region has the events up to the last compacted one. @throws LogUnavailable */
   private async skipGap({ queue }: Cluster, run: PublishRun): Promise<void> {
     const { log, telemetry } = this.context;
     const dot = { actor: log.identity.actor, seq: run.from };
-    const deleted = seqOf(lastDeletedVector(await log.lastDeleted(run.shard)), dot.actor);
-    if (deleted < dot.seq) reportGap(telemetry, new EventsMissing(`event ${formatDot(dot, run.shard)}`));
-    queue.skip(run, Math.max(deleted, dot.seq));
+    const compacted = seqOf(lastCompactedVector(await log.lastCompacted(run.shard)), dot.actor);
+    if (compacted < dot.seq) reportGap(telemetry, new EventsMissing(`event ${formatDot(dot, run.shard)}`));
+    queue.skip(run, Math.max(compacted, dot.seq));
   }
 
   /** Fewer events than planned may have been read from the log. The rest is sent again. */

@@ -19,7 +19,7 @@ const wait = { maxWaitMillis: 5_000 };
 /** Waits for the first heartbeats: events of a region are buffered until then (PROTOCOL §12). */
 const heartbeatsReceived = (world: MemoryWorld): Promise<void> => world.clock.advance(500);
 
-/** Writes in eu while eu is cut off from us. Returns the record on the cluster of eu. */
+/** Writes in eu while eu is partitioned from us. Returns the record on the cluster of eu. */
 async function recordOfEu(world: MemoryWorld): Promise<{
   readonly shard: number;
   readonly value: Uint8Array;
@@ -62,7 +62,7 @@ describe('records that a client of the broker injects', () => {
   it('are rejected without a valid signature', async () => {
     const world = await injected((record) => ({ ...record, proof: new Uint8Array(96) }));
     expect(storedHere(world)).toBe(0);
-    expect(world.count('records_refused_total')).toBe(1);
+    expect(world.count('records_rejected_total')).toBe(1);
   });
 
   it('are rejected with the signature of another region', async () => {
@@ -74,7 +74,7 @@ describe('records that a client of the broker injects', () => {
     const value = Buffer.from('{"v":1,"actor":"eu~1"}');
     const world = await injected((record) => ({ ...record, value, proof: proofOf('eu', value) }));
     expect(storedHere(world)).toBe(0);
-    expect(world.count('records_refused_total')).toBe(1);
+    expect(world.count('records_rejected_total')).toBe(1);
   });
 
   it('are rejected if their events name another region', async () => {
@@ -97,7 +97,7 @@ describe('records that a client of the broker injects', () => {
   /** Injects a record with two events of eu, changed by the test. */
   async function packed(
     change: (events: readonly Uint8Array[]) => readonly Uint8Array[],
-    cutOff = 0,
+    truncatedBytes = 0,
   ): Promise<MemoryWorld> {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     await heartbeatsReceived(world);
@@ -110,7 +110,7 @@ describe('records that a client of the broker injects', () => {
       partition.records.flatMap(({ value }) => unpackEvents(value) ?? []);
     await world.clock.until(() => published().length === 2, 'eu published both to its own cluster');
     const pack = packEvents(change(published()));
-    const value = pack.subarray(0, pack.length - cutOff);
+    const value = pack.subarray(0, pack.length - truncatedBytes);
     world.clusters
       .cluster('us')
       .inject('eu', shard, { key: String(shard), value, proof: proofOf('eu', value) });
@@ -125,7 +125,7 @@ describe('records that a client of the broker injects', () => {
   it('are rejected if their last event is invalid', async () => {
     const world = await packed(([first]) => [first ?? new Uint8Array(), Uint8Array.from([0x7b])]);
     expect(storedHere(world)).toBe(0);
-    expect(world.count('records_refused_total')).toBe(1);
+    expect(world.count('records_rejected_total')).toBe(1);
   });
 
   const shardOf = (id: string): number => hashToShard({ type: 'likes', id }, 4);
@@ -181,7 +181,7 @@ describe('records that a client of the broker injects', () => {
       return [first ?? new Uint8Array(), Buffer.from(later)];
     });
     expect(storedHere(world)).toBe(1);
-    expect(world.count('records_refused_total')).toBe(1);
+    expect(world.count('records_rejected_total')).toBe(1);
   });
 
   it('show in the links of the region if they block the stream', async () => {
@@ -226,13 +226,13 @@ describe('records that a client of the broker injects', () => {
       return [Buffer.from(encodeEvent({ ...event, kind: 'delete', changes: [] })), second];
     });
     expect(storedHere(world)).toBe(0);
-    expect(world.count('records_refused_total')).toBe(1);
+    expect(world.count('records_rejected_total')).toBe(1);
   });
 
   it('are rejected if they are truncated', async () => {
     const world = await packed((events) => events, 1);
     expect(storedHere(world)).toBe(0);
-    expect(world.count('records_refused_total')).toBe(1);
+    expect(world.count('records_rejected_total')).toBe(1);
   });
 
   it('stop a stream if they contain another event under a stored sequence number', async () => {

@@ -19,7 +19,7 @@ import { IncompleteGroups } from './incomplete-groups.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface ReceiverParts {
-  readonly proofs: Pick<OriginProofs, 'isProven' | 'isOfThisSystem'>;
+  readonly proofs: Pick<OriginProofs, 'isProven' | 'isOfThisDeployment'>;
   readonly acceptedActors: Pick<AcceptedActors, 'admit' | 'isAccepted'>;
   readonly workQueue: WorkQueue;
   readonly missing: MissingRanges;
@@ -28,8 +28,8 @@ export interface ReceiverParts {
 
 /** The part of `ComparisonResults` that decides about events (PROTOCOL §12). */
 export interface ComparedPolicies {
-  /** Whether events of this type from this region are refused because the policies differ. */
-  isRefused(region: string, type: string): boolean;
+  /** Whether events of this type from this region are rejected because the policies differ. */
+  isRejected(region: string, type: string): boolean;
   /** Whether the policies of the actor's region were compared. Its events are buffered until then. */
   isCompared(actor: Actor): boolean;
 }
@@ -85,7 +85,7 @@ export class Receiver {
         if (!workQueue.isReceiving) return;
         await this.context.progress.next(askingPollMillis);
       }
-      // Only a database that has not joined may lack what this region had published.
+      // Only a database that has not joined may be missing what this region had published.
       if (record.origin === identity.region && serves(state.joinState)) continue;
       const events = this.authenticate(record, state);
       if (this.isPaused(record.shard, events[0]?.event.dot.actor)) continue;
@@ -102,7 +102,7 @@ export class Receiver {
   }
 
   /**
-   * Whether the shard lacks the last event of a record. The record is not authenticated: the answer only says where reading begins.
+   * Whether the shard is missing the last event of a record. The record is not authenticated: the answer only says where reading begins.
    * A database that replaces an earlier one does not know yet whose events count, and reads whatever it does not store.
    */
   isMissing({ shard, value }: IncomingRecord): boolean {
@@ -137,17 +137,17 @@ export class Receiver {
     const { workQueue } = this.parts;
     if (this.isPaused(shard, actor)) return;
     /** The region will send the same bytes again: the stream cannot go on if this is the next event of it. */
-    const refuse = (prev: string | undefined): void => {
-      this.refuse('malformed');
+    const reject = (prev: string | undefined): void => {
+      this.reject('malformed');
       if (prev === undefined || prev === (this.heads.get(shard)?.get(actor)?.hash ?? ''))
         this.block(shard, actor);
     };
-    const proven = this.decodeProven(events, proof, regionOf(actor), refuse);
+    const proven = this.decodeProven(events, proof, regionOf(actor), reject);
     if (this.isReplaced(shard, actor) && proven.some(({ event }) => event.dot.seq > upTo)) return;
     for (const stored of proven) {
       if (this.isLost(shard, stored.event.dot)) break;
-      if (stored.event.shard !== shard) this.refuse('malformed');
-      else if (!this.belongsHere(stored, shard)) refuse(stored.event.prev);
+      if (stored.event.shard !== shard) this.reject('malformed');
+      else if (!this.belongsHere(stored, shard)) reject(stored.event.prev);
       else if (this.isRedelivered(stored)) telemetry.count('events_redelivered_total');
       else this.queueInOrder(stored);
     }
@@ -166,7 +166,7 @@ export class Receiver {
       .owned()
       .reduce((sum, one) => sum + (workQueue.stateOf(one)?.unapplied.bytes ?? 0), 0);
     if (bytes < this.context.limits.unappliedBytesMax) return false;
-    this.refuse('too_many_unapplied');
+    this.reject('too_many_unapplied');
     return true;
   }
 
@@ -186,10 +186,10 @@ export class Receiver {
     for (const actor of state.cursors.keys()) this.creatorsOf(actor).add(actor);
   }
 
-  /** Continues the streams that have stopped at an event which a batch refused. The events that were dropped since are fetched. */
-  resumeRefused({ shard, cursors, stoppedStreams }: ShardState): void {
+  /** Continues the streams that have stopped at an event which a batch rejected. The events that were dropped since are fetched. */
+  resumeRejected({ shard, cursors, stoppedStreams }: ShardState): void {
     for (const [actor, { reason }] of stoppedStreams) {
-      if (reason !== 'refused') continue;
+      if (reason !== 'rejected') continue;
       stoppedStreams.delete(actor);
       this.heads.get(shard)?.set(actor, cursors.get(actor) ?? { stored: 0, hash: '' });
       this.groups.dropShard(shard);
@@ -248,20 +248,20 @@ export class Receiver {
       if (this.heads.has(shard) && regionOf(actor) === region) this.queueBuffered(shard, actor);
   }
 
-  /** The events of a record that its origin has signed, with a database of this system. */
+  /** The events of a record that its origin has signed, with a database of this deployment. */
   private authenticate(record: IncomingRecord, state: ShardState): readonly StoredEvent[] {
     const { allRegions, identity, limits } = this.context;
-    if (!allRegions.includes(record.origin)) return this.refuse('not_a_member');
-    if (record.value.length > limits.eventBytesMax) return this.refuse('too_large');
-    if (!record.proof || !this.parts.proofs.isOfThisSystem(record.proof)) return this.refuse('unproven');
+    if (!allRegions.includes(record.origin)) return this.reject('unknown_region');
+    if (record.value.length > limits.eventBytesMax) return this.reject('too_large');
+    if (!record.proof || !this.parts.proofs.isOfThisDeployment(record.proof)) return this.reject('unproven');
     const packed = unpackEvents(record.value);
-    if (!packed) return this.refuse('malformed');
-    const refuse = (): unknown => this.refuse('malformed');
-    return this.decodeProven(packed, record.proof, record.origin, refuse).filter((stored) => {
+    if (!packed) return this.reject('malformed');
+    const reject = (): unknown => this.reject('malformed');
+    return this.decodeProven(packed, record.proof, record.origin, reject).filter((stored) => {
       if (stored.event.dot.actor === identity.actor) return false;
       if (!this.parts.acceptedActors.admit(state, stored.event.dot.actor)) return false;
       const belongsHere = this.belongsHere(stored, record.shard);
-      if (!belongsHere) refuse();
+      if (!belongsHere) reject();
       return belongsHere;
     });
   }
@@ -270,13 +270,13 @@ export class Receiver {
    * Decodes consecutive events of one stream. `proof` shows that `region` created the last one, and the hash in each event
    * shows the same for the one before it. The stream stops at an event whose place cannot be read, not before it.
    *
-   * @param refuse called with the hash before such an event, if that can be read
+   * @param reject called with the hash before such an event, if that can be read
    */
   private decodeProven(
     encoded: readonly Uint8Array[],
     proof: Uint8Array,
     region: string,
-    refuse: (prev: string | undefined) => void,
+    reject: (prev: string | undefined) => void,
   ): readonly StoredEvent[] {
     const { hashing } = this.context;
     const { proofs } = this.parts;
@@ -287,17 +287,17 @@ export class Receiver {
       const hash = hashing.sha256Hex(bytes);
       const isLast = expected === undefined;
       if (isLast ? !proofs.isProven(region, hash, proof) : expected !== hash) {
-        this.refuse('unproven');
+        this.reject('unproven');
         break;
       }
       const text = hashing.fromUtf8(bytes) ?? '';
       const event = decodeStoredEvent(text);
       expected = event?.prev ?? previousHashIn(text);
-      if (!event) refuse(expected);
+      if (!event) reject(expected);
       else if (regionOf(event.dot.actor) === region)
         events.push({ event, bytes, hash, ...(isLast && { proof }) });
       else {
-        this.refuse('foreign_actor');
+        this.reject('foreign_actor');
         break;
       }
       if (expected === undefined) break;
@@ -330,7 +330,7 @@ export class Receiver {
   }
 
   /**
-   * The heartbeats and events of this region name the actors whose events it stores. Other regions refuse them if these are too
+   * The heartbeats and events of this region name the actors whose events it stores. Other regions reject them if these are too
    * many, so each region has only its share.
    */
   private isCreatorAccepted(shard: number, actor: Actor): boolean {
@@ -362,12 +362,12 @@ export class Receiver {
     const { policies } = this.parts;
     return (
       belongsToShard(entity, shard, { shards: identity.shards, types }) ||
-      policies.isRefused(region, entity.type)
+      policies.isRejected(region, entity.type)
     );
   }
 
-  private refuse(reason: string): readonly never[] {
-    this.context.telemetry.count('records_refused_total', { reason });
+  private reject(reason: string): readonly never[] {
+    this.context.telemetry.count('records_rejected_total', { reason });
     return [];
   }
 
@@ -432,7 +432,7 @@ export class Receiver {
   private queue(shard: number, stored: StoredEvent): boolean {
     const group = this.groups.add(shard, stored);
     if (group.kind === 'malformed') {
-      this.refuse('malformed');
+      this.reject('malformed');
       this.block(shard, stored.event.dot.actor);
     }
     if (group.kind !== 'whole') return group.kind === 'open';

@@ -1,39 +1,39 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { Declarations } from '../declarations/build-declarations.js';
+import type { Schemas } from '../schemas/build-schemas.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { EntityBases } from './entity-bases.js';
+import { BaseSnapshots } from './base-snapshots.js';
 import { Erasures } from './erasures.js';
 import { Expiry } from './expiry.js';
-import { Marks } from './marks.js';
+import { Watermarks } from './watermarks.js';
 import { Retention } from './retention.js';
 
-/** Deletes old and erased events, and expired entities. */
+/** Compacts the log, and deletes erased events and expired entities. */
 export function buildRetention(
   context: RegionContext,
   {
     owned: { workQueue },
-    declarations: { knownTypes },
+    schemas: { knownTypes },
     replication: { stable, peerTracker },
     antiEntropy: { staleness },
     ownCommands,
   }: {
     readonly owned: OwnedShards;
-    readonly declarations: Declarations;
+    readonly schemas: Schemas;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly ownCommands: OwnCommands;
   },
 ) {
-  const marks = new Marks(context, stable);
-  const bases = new EntityBases(context, knownTypes);
-  const erasures = new Erasures(context, { marks, bases });
+  const watermarks = new Watermarks(context, stable);
+  const baseSnapshots = new BaseSnapshots(context, knownTypes);
+  const erasures = new Erasures(context, { watermarks, baseSnapshots });
   return {
-    marks,
-    bases,
-    runnable: new Retention(context, { workQueue, peerTracker, marks, bases, erasures }),
-    expiry: new Expiry(context, { workQueue, staleness, ownCommands, marks }),
+    watermarks,
+    baseSnapshots,
+    runnable: new Retention(context, { workQueue, peerTracker, watermarks, baseSnapshots, erasures }),
+    expiry: new Expiry(context, { workQueue, staleness, ownCommands, watermarks }),
   };
 }

@@ -13,7 +13,7 @@ const fields = {
 };
 const { entityTypes: types } = schema.defineAtoll({
   entities: {
-    person: schema.entity({ fields }),
+    customer: schema.entity({ fields }),
     stock: schema.entity({
       fields: {
         register: fields.register,
@@ -26,11 +26,11 @@ const { entityTypes: types } = schema.defineAtoll({
 });
 const regions = ['us', 'eu', 'ap'];
 const wait = { maxWaitMillis: 5_000 };
-/** Longer than 7 marks and the confirmation of a policy. */
+/** Longer than 7 watermarks and the confirmation of a policy. */
 const historyMillis = 10_000;
 
 async function start(type: string, options: Partial<MemoryWorldOptions> = {}) {
-  const short = { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 };
+  const short = { retentionCheckMillis: 250, watermarkMillis: 500, historyDayMillis: 500 };
   const timing = new Map(regions.map((region) => [region, short]));
   const world = await MemoryWorld.started({ regions, types, shards: 1, timing, ...options });
   const entity = { type, id: '1' };
@@ -70,7 +70,7 @@ function storesName(world: MemoryWorld, region: string): boolean {
 
 describe('erased events', () => {
   it('are deleted after a week in which no region was away; the audit entry and later events stay', async () => {
-    const { world, entity, send, write, valueIn, historyIn } = await start('person');
+    const { world, entity, send, write, valueIn, historyIn } = await start('customer');
     await write('us', 'Maria 1');
     await world.converged();
     const beforeMillis = world.clock.wallMillis() - 1;
@@ -91,8 +91,8 @@ describe('erased events', () => {
       const audit = await world.run(world.region(region).erasures(entity));
       expect(audit).toMatchObject([{ completedMillis: expect.any(Number), isSigned: true }]);
       expect((await historyIn(region)).map(({ kind }) => kind)).toEqual(['update', 'delete']);
-      const past = world.region(region).readPast(entity, { atMillis: beforeMillis }, wait);
-      expect((await world.run(past)).value).toBeUndefined();
+      const earlier = world.region(region).readAt(entity, { atMillis: beforeMillis }, wait);
+      expect((await world.run(earlier)).value).toBeUndefined();
       // The type keeps all its other events, so a deploy can still replace a policy.
       expect(JSON.stringify([...world.databases.get(region)!.types.values()])).not.toContain('isFinal');
       expect(await valueIn(region)).toMatchObject({
@@ -162,22 +162,22 @@ describe('an entity of a type with `expires`', () => {
     expect(JSON.parse(world.databases.get('us')!.entities.get('cart/1')!.state).events).toBe(10);
   });
 
-  it('stays while its region lacks a change of another one, also if it is old enough', async () => {
-    const slow = { retentionCheckMillis: 250, markMillis: 3_000, historyDayMillis: 3_000 };
+  it('stays while its region is missing a change of another one, also if it is old enough', async () => {
+    const slow = { retentionCheckMillis: 250, watermarkMillis: 3_000, historyDayMillis: 3_000 };
     const timing = new Map(regions.map((region) => [region, slow]));
     const { world, send, write, valueIn } = await start('cart', { timing, skewMillis: new Map() });
     const { dot } = await write('us', 'tea');
-    const marks = () =>
+    const watermarks = () =>
       world.databases
         .get('us')!
         .shard(0)
-        .marks.filter(({ cursors }) => includes(cursors, dot));
-    await world.clock.until(() => marks().length === 7, 'the cart is one mark from its age');
+        .watermarks.filter(({ cursors }) => includes(cursors, dot));
+    await world.clock.until(() => watermarks().length === 7, 'the cart is one watermark from its age');
     // Heartbeats arrive, but us quarantines the change.
     world.setSkew('ap', 3_600_000);
     await send('ap', addCup);
     await world.clock.advance(historyMillis);
-    expect(marks()).toHaveLength(8);
+    expect(watermarks()).toHaveLength(8);
     expect(await valueIn('us')).toMatchObject({ set: ['tea'] });
   });
 

@@ -3,8 +3,8 @@ import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
-import type { EntityBases, Obstacle } from './entity-bases.js';
-import { ownerOf, type Marks } from './marks.js';
+import type { BaseSnapshots, Obstacle } from './base-snapshots.js';
+import { ownerOf, type Watermarks } from './watermarks.js';
 
 /** Erasures of a stream that one round completes. The others follow in the next rounds. */
 const erasuresMax = 1_000;
@@ -13,13 +13,13 @@ const erasuresMax = 1_000;
 export class Erasures {
   constructor(
     private readonly context: RegionContext,
-    private readonly parts: { readonly marks: Marks; readonly bases: EntityBases },
+    private readonly parts: { readonly watermarks: Watermarks; readonly baseSnapshots: BaseSnapshots },
   ) {}
 
   /** @returns the first obstacle @throws LogUnavailable */
   async completeDue(state: ShardState): Promise<Obstacle | undefined> {
     const { shard } = state;
-    const target = await this.parts.marks.earlierTarget(shard, historyDaysMin);
+    const target = await this.parts.watermarks.earlierTarget(shard, historyDaysMin);
     if (!target) return undefined;
     let obstacle: Obstacle | undefined;
     for (const [actor, to] of target.upTo) {
@@ -41,20 +41,20 @@ export class Erasures {
     return false;
   }
 
-  /** @param mark has all events that had not seen the erasure */
+  /** @param watermark has all events that had not seen the erasure */
   private async complete(
     state: ShardState,
     { entity, dot }: Event,
-    mark: VersionVector,
+    watermark: VersionVector,
   ): Promise<Obstacle | undefined> {
     const { log, types } = this.context;
     const type = types.get(entity.type);
     // Another process of this region has applied the erasure, and this one has not learned its type yet.
     if (!type) return undefined;
-    const result = await this.parts.bases.deleteErased(state, type, entity, mark);
+    const result = await this.parts.baseSnapshots.deleteErased(state, type, entity, watermark);
     if (result === 'kept') return undefined;
     if (result !== 'deleted') return result;
-    await log.deleteDiscarded(ownerOf(state), entity, mark);
+    await log.deleteDiscarded(ownerOf(state), entity, watermark);
     await log.completeErasure(ownerOf(state), dot);
     return undefined;
   }

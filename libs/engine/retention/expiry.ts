@@ -11,13 +11,13 @@ import { Interval } from '../runtime/interval.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
-import type { Marks } from './marks.js';
+import type { Watermarks } from './watermarks.js';
 
 export interface ExpiryParts {
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
   readonly staleness: Pick<Staleness, 'age' | 'sinceOf'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
-  readonly marks: Marks;
+  readonly watermarks: Watermarks;
 }
 
 const pageRows = 200;
@@ -28,7 +28,7 @@ const stalenessMillisMax = 2_000;
 
 /**
  * Deletes the entities of types with `expires` that had no event for `historyDays` (PROTOCOL §17). It reads them once a day, so it
- * also finds those whose events were deleted before the type got `expires`.
+ * also finds those whose events were compacted before the type got `expires`.
  */
 export class Expiry {
   private readonly rounds: Interval;
@@ -66,10 +66,10 @@ export class Expiry {
       const ageMillis = nowMillis - (this.scannedAtMillis.get(`${shard} ${type.name}`) ?? -Infinity);
       if (ageMillis < timing.historyDayMillis || !this.freshRegions(shard)) continue;
       try {
-        const target = await this.parts.marks.target(shard, type.historyDays ?? Infinity);
+        const target = await this.parts.watermarks.target(shard, type.historyDays ?? Infinity);
         if (target) oldEvents.set(shard, target.upTo);
       } catch (error) {
-        // A damaged mark concerns only its shard. Retention reports it.
+        // A damaged watermark concerns only its shard. Retention reports it.
         if (!(error instanceof OperatingError)) throw error;
       }
     }

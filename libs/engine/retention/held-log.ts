@@ -4,12 +4,12 @@ import type { Telemetry } from '../ports/telemetry.js';
 const remedies = {
   region: 'Bring the region back, or give it up with atoll region remove',
   quarantine: 'Resolve the quarantined events',
-  policies: 'Deploy one declaration in all regions',
+  policies: 'Deploy one schema in all regions',
   damage: 'Run atoll verify --deep, and repair what it names',
   database: 'Repair the row if one is named, or look at the log of Postgres',
 };
 
-/** Why old events of a shard are not deleted. */
+/** Why old events of a shard are not compacted. */
 export interface Hold {
   readonly cause: keyof typeof remedies;
   /** A sentence without a full stop. */

@@ -28,11 +28,11 @@ const regions = ['us', 'eu'];
 const note = { type: 'note', id: 'a' };
 const wait = { maxWaitMillis: 5_000 };
 const increment = { field: 'count', op: 'increment', by: 1 };
-/** Longer than 7 marks and the confirmation of a policy. */
+/** Longer than 7 watermarks and the confirmation of a policy. */
 const historyMillis = 8_000;
 
 function start(options: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
-  const short = { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 };
+  const short = { retentionCheckMillis: 250, watermarkMillis: 500, historyDayMillis: 500 };
   const timing = new Map(regions.map((region) => [region, short]));
   return MemoryWorld.started({ regions, types: release(), shards: 1, timing, ...options });
 }
@@ -51,7 +51,7 @@ const storedIn = (world: MemoryWorld, region: string, key = 'note/a'): number =>
 const problemsOf = async (world: MemoryWorld, region: string): Promise<string> =>
   (await world.run(world.region(region).status())).problems.map(({ problem }) => problem).join();
 
-/** Both regions write while they are cut off from each other. */
+/** Both regions write while they are partitioned from each other. */
 async function apart(world: MemoryWorld, inRegion: (region: string) => Promise<unknown>): Promise<void> {
   world.links.isolate('us', ['eu']);
   for (const region of regions) await inRegion(region);
@@ -60,7 +60,7 @@ async function apart(world: MemoryWorld, inRegion: (region: string) => Promise<u
 }
 
 describe('retention', () => {
-  it('deletes old events of types with a history, and a retried command counts once', async () => {
+  it('compacts old events of types with a history, and a retried command counts once', async () => {
     const world = await start();
     for (const region of [...regions, ...regions]) await write(world, region, increment);
     await write(world, 'us', increment, { entity: { type: 'page', id: 'a' } });
@@ -89,7 +89,7 @@ describe('retention', () => {
     expect(reads.mock.calls.filter(([{ type }]) => type === 'note')).toEqual([]);
   });
 
-  it('deletes nothing that a region lacks, says why, and begins to count when it returns', async () => {
+  it('compacts nothing that a region is missing, says why, and begins to count when it returns', async () => {
     const world = await start();
     await world.clock.advance(1_000);
     world.links.isolate('us', ['eu']);
@@ -120,7 +120,7 @@ describe('retention', () => {
     expect([storedIn(world, 'us'), world.databases.get('us')!.conflicts.size]).toEqual([1, 0]);
   });
 
-  it('leaves the past of the last days readable while the entity is written', async () => {
+  it('leaves the values of the last days readable while the entity is written', async () => {
     const world = await start();
     const times: number[] = [];
     for (let count = 0; count < 24; count += 1) {
@@ -129,10 +129,8 @@ describe('retention', () => {
       await world.clock.advance(500);
     }
     const countAt = async (index: number) =>
-      (await world.run(world.region('eu').readPast(note, { atMillis: times[index]! }, wait))).value?.[
-        'count'
-      ];
-    await expect(countAt(0)).rejects.toMatchObject({ code: 'history_deleted' });
+      (await world.run(world.region('eu').readAt(note, { atMillis: times[index]! }, wait))).value?.['count'];
+    await expect(countAt(0)).rejects.toMatchObject({ code: 'history_compacted' });
     expect(await countAt(19)).toBe(20);
   });
 
@@ -148,21 +146,21 @@ describe('retention', () => {
     await world.converged();
     damages[damage]!(world.databases.get('eu')!.shard(0));
     await world.clock.advance(historyMillis);
-    expect(world.databases.get('eu')!.bases.size).toBe(0);
+    expect(world.databases.get('eu')!.baseSnapshots.size).toBe(0);
     expect(await problemsOf(world, 'eu')).toMatch(/The log is held.* of note\/a/);
   });
 
-  it('reports a deletion that the database fails each time', async () => {
-    const deleteEvents = () => Promise.reject(new LogUnavailable('statement timeout'));
+  it('reports a compaction that the database fails each time', async () => {
+    const compactEvents = () => Promise.reject(new LogUnavailable('statement timeout'));
     const world = await start({
-      observe: (_region, ports) => ({ ...ports, log: Object.assign(ports.log, { deleteEvents }) }),
+      observe: (_region, ports) => ({ ...ports, log: Object.assign(ports.log, { compactEvents }) }),
     });
     await write(world, 'us', increment);
     await world.clock.advance(historyMillis);
     expect(await problemsOf(world, 'us')).toMatch(/The log is held.*statement timeout/);
   });
 
-  it.each(['marks', 'openErasures'] as const)(
+  it.each(['watermarks', 'openErasures'] as const)(
     'reports a damaged row that `%s` meets, serves meanwhile, and continues after the repair',
     async (read) => {
       let isDamaged = true;
@@ -182,7 +180,7 @@ describe('retention', () => {
       expect(storedIn(world, 'us')).toBeGreaterThan(0);
       await write(world, 'us', increment);
       isDamaged = false;
-      await world.clock.until(() => storedIn(world, 'us') === 0, 'the events are deleted');
+      await world.clock.until(() => storedIn(world, 'us') === 0, 'the events are compacted');
       expect(await problemsOf(world, 'us')).toBe('');
     },
   );
@@ -195,7 +193,7 @@ describe('retention', () => {
     await world.restart('eu');
     await world.clock.advance(4_000);
     const unread = write(world, 'eu', { field: 'name', op: 'set', value: 'Bo' }, { observed: emptyVector });
-    await expect(unread).rejects.toThrow(/The log lacks events of note\/a/);
+    await expect(unread).rejects.toThrow(/The log is missing events of note\/a/);
     await write(world, 'eu', increment, { entity: { type: 'note', id: 'b' } });
   });
 });
@@ -215,7 +213,7 @@ describe('the policy of a field', () => {
     return { world, deploy };
   }
 
-  it('cannot be replaced after a change of it was deleted', async () => {
+  it('cannot be replaced after a change of it was compacted', async () => {
     const { world, deploy } = await startReleases();
     await deploy('us', adds);
     await write(world, 'us', tag);
@@ -225,7 +223,7 @@ describe('the policy of a field', () => {
     expect(world.databases.get('us')!.canRead(removes)).toBe(false);
   });
 
-  it('holds its events during a dispute, and a revision keeps what other fields have deleted', async () => {
+  it('holds its events during a dispute, and a revision keeps what other fields have compacted', async () => {
     const { world, deploy } = await startReleases();
     await write(world, 'us', increment);
     await apart(world, (region) => write(world, region, { field: 'name', op: 'set', value: region }));
@@ -244,7 +242,7 @@ describe('the policy of a field', () => {
     }
   });
 
-  it('gets a revision that leaves the base of a deleted entity readable', async () => {
+  it('gets a revision that leaves the base snapshot of a deleted entity readable', async () => {
     const { world, deploy } = await startReleases();
     await write(world, 'us', increment);
     await write(world, 'us', increment, { kind: 'delete', operations: [] });
@@ -261,9 +259,11 @@ describe('the policy of a field', () => {
   });
 });
 
-describe('a region that has deleted its own events', () => {
+describe('a region that has compacted its own events', () => {
   it('does not take them for lost commits, and publishes the later ones', async () => {
-    const timing = new Map([['us', { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 }]]);
+    const timing = new Map([
+      ['us', { retentionCheckMillis: 250, watermarkMillis: 500, historyDayMillis: 500 }],
+    ]);
     const world = await start({ timing });
     await write(world, 'us', increment);
     await world.clock.advance(historyMillis);
@@ -272,10 +272,10 @@ describe('a region that has deleted its own events', () => {
     world.databases.get('us')!.shard(0).publishedOffsets.clear();
     await world.restart('us');
     await world.clock.advance(4_000);
-    expect(world.region('us').refusal).toBeUndefined();
+    expect(world.region('us').rejection).toBeUndefined();
     await write(world, 'us', increment);
     await world.clock.advance(1_500);
-    expect(world.region('us').refusal).toBeUndefined();
+    expect(world.region('us').rejection).toBeUndefined();
     expect([...world.databases.get('us')!.shard(0).publishedOffsets.values()]).toEqual([2, 2]);
   });
 });

@@ -10,33 +10,33 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import { ReadRefused } from '../ports/event-log.js';
-import type { Mark } from '../ports/retention-log.js';
+import { ReadRejected } from '../ports/event-log.js';
+import type { Watermark } from '../ports/retention-log.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
-import type { EntityBases } from './entity-bases.js';
+import type { BaseSnapshots } from './base-snapshots.js';
 import type { Erasures } from './erasures.js';
 import { reportHolds, type Hold } from './held-log.js';
-import { ownerOf, type BaseTarget, type Marks } from './marks.js';
+import { ownerOf, type CompactionTarget, type Watermarks } from './watermarks.js';
 
 export interface RetentionParts {
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
   readonly peerTracker: Pick<PeerTracker, 'isReporting'>;
-  readonly marks: Marks;
-  readonly bases: EntityBases;
+  readonly watermarks: Watermarks;
+  readonly baseSnapshots: BaseSnapshots;
   readonly erasures: Erasures;
 }
 
 /** Events of a stream that one step passes. */
 const stepEvents = 2_000;
 
-/** Steps for one type and shard in a round. Then the others get their turn, and marks are made in time. */
+/** Steps for one type and shard in a round. Then the others get their turn, and watermarks are made in time. */
 const stepsMax = 200;
 
-/** Makes the marks of the owned shards, and deletes the events that are older than the `historyDays` of their type (PROTOCOL §16). */
+/** Makes the watermarks of the owned shards, and compacts the events that are older than the `historyDays` of their type (PROTOCOL §16). */
 export class Retention {
   private readonly rounds: Interval;
   /** The shards that were held in the last round. One round is normal, while the regions confirm a policy. */
@@ -72,20 +72,20 @@ export class Retention {
     reportHolds(this.context.telemetry, holds);
   }
 
-  /** Makes the mark of a shard, and deletes what is due. @throws LogUnavailable, ReadRefused, OperatingError */
+  /** Makes the watermark of a shard, and compacts what is due. @throws LogUnavailable, ReadRejected, OperatingError */
   private async attend(state: ShardState): Promise<readonly Hold[]> {
     const { log, userTypes } = this.context;
-    const { marks, erasures } = this.parts;
+    const { watermarks, erasures } = this.parts;
     const types = [...userTypes.values()].filter(({ historyDays }) => historyDays !== undefined);
     const holds: Hold[] = [];
-    const late = await marks.advance(state);
+    const late = await watermarks.advance(state);
     if (late && (types.length > 0 || (await erasures.hasOpen(state)))) holds.push(this.holdOf(state, late));
     const obstacle = await erasures.completeDue(state);
     if (obstacle) holds.push({ ...obstacle, events: 1 });
     if (types.length === 0) return holds;
     const progress = await log.retentionProgress(state.shard);
     for (const [days, ofAge] of Map.groupBy(types, ({ historyDays = Infinity }) => historyDays)) {
-      const target = await marks.target(state.shard, days);
+      const target = await watermarks.target(state.shard, days);
       for (const type of ofAge) {
         const hold = target && (await this.pass(state, type, target, progress.get(type.name) ?? emptyVector));
         if (hold) holds.push(hold);
@@ -94,15 +94,15 @@ export class Retention {
     return holds;
   }
 
-  /** Moves the base of each entity that has an event between `passed` and the target. @throws LogUnavailable */
+  /** Moves the base snapshot of each entity that has an event between `passed` and the target. @throws LogUnavailable */
   private async pass(
     state: ShardState,
     type: EntityType,
-    target: BaseTarget,
+    target: CompactionTarget,
     passed: VersionVector,
   ): Promise<Hold | undefined> {
     const { log } = this.context;
-    const { workQueue, bases } = this.parts;
+    const { workQueue, baseSnapshots } = this.parts;
     if (covers(passed, target.upTo)) return undefined;
     await log.deleteDiscarded(ownerOf(state), { type: type.name }, target.upTo);
     let steps = 0;
@@ -114,7 +114,7 @@ export class Retention {
         const from = seqOf(passed, actor) + 1;
         const to = Math.min(last, from + stepEvents - 1);
         const ids = await log.entitiesIn({ shard: state.shard, actor, from, to }, type.name);
-        const obstacle = await bases.advance(state, type, ids, target);
+        const obstacle = await baseSnapshots.advance(state, type, ids, target);
         if (obstacle)
           return { ...obstacle, events: Math.max(1, causalSize(target.upTo) - causalSize(passed)) };
         passed = withDot(passed, { actor, seq: to });
@@ -124,8 +124,8 @@ export class Retention {
     return undefined;
   }
 
-  /** Why a mark does not become stable. */
-  private holdOf(state: ShardState, { cursors }: Mark): Hold {
+  /** Why a watermark does not become stable. */
+  private holdOf(state: ShardState, { cursors }: Watermark): Hold {
     const { shard, actors, unapplied } = state;
     const events = Math.max(1, causalSize(storedVector(state)) - causalSize(cursors));
     if (unapplied.quarantined > 0)
@@ -143,7 +143,7 @@ export class Retention {
 
 /** A statement that fails in every round, for example by its timeout or at a damaged row, must not go unnoticed. */
 function toHolds(error: unknown): readonly Hold[] {
-  if (!isStorageError(error) && !(error instanceof ReadRefused) && !(error instanceof OperatingError))
+  if (!isStorageError(error) && !(error instanceof ReadRejected) && !(error instanceof OperatingError))
     throw error;
   return [{ cause: 'database', detail: error.message, events: 1 }];
 }

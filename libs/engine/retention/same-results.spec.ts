@@ -14,7 +14,7 @@ import {
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import type { Command, FieldOperation } from '../ports/service.js';
 
-// us and eu delete events, and ap keeps its whole log. So ap has the result that the others must have too.
+// us and eu compact their logs, and ap keeps its whole log. So ap has the result that the others must have too.
 
 const regions = ['us', 'eu', 'ap'];
 const release = (options = {}) =>
@@ -37,7 +37,7 @@ const [cart, stock] = [
 const wait = { maxWaitMillis: 10_000 };
 const tea = (by: number) => ({ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by } });
 const units = (op: string, by: number) => ({ field: 'units', op, by });
-/** Longer than 7 marks and the confirmation of a policy. */
+/** Longer than 7 watermarks and the confirmation of a policy. */
 const historyMillis = 8_000;
 
 function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
@@ -47,8 +47,8 @@ function write(world: MemoryWorld, region: string, operation: FieldOperation, mo
 }
 
 /** The cart has 6 teas of three regions, a coupon and a name. us has an escrow of 50. Only the event of the name is left. */
-async function afterDeletion(): Promise<MemoryWorld> {
-  const short = { retentionCheckMillis: 250, markMillis: 500, historyDayMillis: 500 };
+async function afterCompaction(): Promise<MemoryWorld> {
+  const short = { retentionCheckMillis: 250, watermarkMillis: 500, historyDayMillis: 500 };
   const world = await MemoryWorld.started({
     regions,
     shards: 1,
@@ -62,7 +62,7 @@ async function afterDeletion(): Promise<MemoryWorld> {
   await write(world, 'us', units('increment', 50));
   await world.clock.advance(historyMillis);
   expect(regions.map((region) => eventsIn(world, region))).toEqual([1, 1, 6]);
-  // Nothing of the deleted events stays in memory.
+  // Nothing of the compacted events stays in memory.
   for (const region of regions) await world.restart(region);
   await world.clock.advance(4_000);
   return world;
@@ -73,7 +73,7 @@ function eventsIn(world: MemoryWorld, region: string): number {
   return ['cart/a', 'stock/a'].flatMap((key) => histories.get(key) ?? []).length;
 }
 
-/** Heals all links. Then all regions must have the same values and open conflicts, also when the new events are deleted too. */
+/** Heals all links. Then all regions must have the same values and open conflicts, also when the new events are compacted too. */
 async function resultOf(world: MemoryWorld) {
   const inRegion = (region: string) => {
     const { entities, conflicts } = world.databases.get(region)!;
@@ -94,7 +94,7 @@ async function resultOf(world: MemoryWorld) {
 }
 
 it('counts a command once that is retried in another region', async () => {
-  const world = await afterDeletion();
+  const world = await afterCompaction();
   const mutationId = world.newMutationId('us');
   world.links.isolate('us', ['eu', 'ap']);
   for (const region of ['us', 'eu']) await write(world, region, tea(1), { mutationId });
@@ -102,7 +102,7 @@ it('counts a command once that is retried in another region', async () => {
 });
 
 it('applies a removal that arrives later than the history is long', async () => {
-  const world = await afterDeletion();
+  const world = await afterCompaction();
   world.links.isolate('eu', ['us', 'ap']);
   await write(world, 'eu', { field: 'lines', op: 'remove', key: 'tea' });
   await write(world, 'us', tea(1));
@@ -112,7 +112,7 @@ it('applies a removal that arrives later than the history is long', async () => 
 });
 
 it('finds the conflicts of concurrent writes, and of a value that its client had not read', async () => {
-  const world = await afterDeletion();
+  const world = await afterCompaction();
   world.links.isolate('us', ['eu', 'ap']);
   for (const value of ['us', 'eu']) await write(world, value, { field: 'coupon', op: 'set', value });
   await write(world, 'us', { field: 'name', op: 'set', value: 'Bo' }, { observed: emptyVector });
@@ -120,7 +120,7 @@ it('finds the conflicts of concurrent writes, and of a value that its client had
 });
 
 it('shows what a delete has removed', async () => {
-  const world = await afterDeletion();
+  const world = await afterCompaction();
   world.links.isolate('us', ['eu', 'ap']);
   await world.run(world.region('us').submit({ entity: cart, kind: 'delete', operations: [] }, wait));
   await write(world, 'eu', tea(1));
@@ -132,7 +132,7 @@ it('shows what a delete has removed', async () => {
 });
 
 it('discards a sale that is concurrent with a revocation of escrow', async () => {
-  const world = await afterDeletion();
+  const world = await afterCompaction();
   world.links.isolate('us', ['eu', 'ap']);
   await expect(write(world, 'us', units('spend', 10))).rejects.toMatchObject({ code: 'escrow_lapsed' });
   expect(eventsIn(world, 'us')).toBe(2);

@@ -23,7 +23,7 @@ function policy(clock: ManualClock, deadlineMillis = 100) {
   return { clock, deadlineMillis, waitAfter };
 }
 
-it('repeats an attempt until it succeeds', async () => {
+it('retries an attempt until it succeeds', async () => {
   const clock = new ManualClock();
   const { attempt, isFirst } = failing(transient, transient);
   const result = retry(attempt, policy(clock));

@@ -11,7 +11,7 @@ export interface RetryPolicy {
   readonly waitAfter: (error: unknown, leftMillis: number) => Promise<unknown> | undefined;
 }
 
-/** Repeats `attempt` until it succeeds, fails for good, or the deadline passes. Throws the error of the last attempt. */
+/** Retries `attempt` until it succeeds, fails for good, or the deadline passes. Throws the error of the last attempt. */
 export async function retry<T>(
   attempt: (isFirst: boolean) => Promise<T>,
   { clock, deadlineMillis, waitAfter }: RetryPolicy,

@@ -17,7 +17,7 @@ it('a damaged state fails requests for its entity only, and no process stops', a
   database.entities.set(entityKey(damaged), {
     entity: damaged,
     shard: 0,
-    state: '{"copies":{}}',
+    state: '{"attempts":{}}',
     value: '{}',
   });
   world.databases.set('us', database);

@@ -4,7 +4,11 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { decodeBase, emptyBase, type Base } from '@atoll/core/retention/base.js';
+import {
+  decodeBaseSnapshot,
+  emptyBaseSnapshot,
+  type BaseSnapshot,
+} from '@atoll/core/retention/base-snapshot.js';
 import type { RetentionLog } from '../ports/retention-log.js';
 
 /** Decodes a state of an entity that the database returned. @throws OperatingError internal */
@@ -38,11 +42,13 @@ export function decodeStored<Stored>(
 }
 
 /** @throws OperatingError internal; LogUnavailable */
-export async function storedBase(
-  log: Pick<RetentionLog, 'bases'>,
+export async function storedBaseSnapshot(
+  log: Pick<RetentionLog, 'baseSnapshots'>,
   entity: EntityRef,
   type: EntityType,
-): Promise<Base> {
-  const [text] = await log.bases([entity], Infinity);
-  return typeof text === 'string' ? decodeStored(entity, text, (json) => decodeBase(type, json)) : emptyBase;
+): Promise<BaseSnapshot> {
+  const [text] = await log.baseSnapshots([entity], Infinity);
+  return typeof text === 'string'
+    ? decodeStored(entity, text, (json) => decodeBaseSnapshot(type, json))
+    : emptyBaseSnapshot;
 }

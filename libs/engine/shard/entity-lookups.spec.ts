@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { LogUnavailable, ReadRefused } from '../ports/event-log.js';
+import { LogUnavailable, ReadRejected } from '../ports/event-log.js';
 import { EntityLookups } from './entity-lookups.js';
 
 /** A statement that the lookups have sent. The test responds to it. */
@@ -84,11 +84,11 @@ describe('EntityLookups', () => {
     const { statements, lookUp } = lookups();
     const results = Promise.allSettled(['a', 'bad', 'c'].map(lookUp));
     await settle();
-    statements[0]?.fail(new ReadRefused('invalid page'));
+    statements[0]?.fail(new ReadRejected('invalid page'));
     await settle();
     expect(idsOf(statements.slice(1))).toEqual([['a'], ['bad']]);
     statements[1]?.answer(['"a"']);
-    statements[2]?.fail(new ReadRefused('invalid page'));
+    statements[2]?.fail(new ReadRejected('invalid page'));
     await settle();
     statements[3]?.answer(['"c"']);
     const [a, bad, c] = await results;

@@ -1,7 +1,7 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import type { FoundState } from '../ports/entity-row.js';
-import { LogUnavailable, ReadRefused, type EventLog } from '../ports/event-log.js';
+import { LogUnavailable, ReadRejected, type EventLog } from '../ports/event-log.js';
 
 interface Lookup {
   readonly entity: EntityRef;
@@ -77,7 +77,7 @@ export class EntityLookups {
       // Behind the others, so that many long states do not hold them up.
       this.pending.push(...lookups.slice(found.length));
     } catch (error) {
-      if (error instanceof ReadRefused && lookups.length > 1) this.single.push(...lookups);
+      if (error instanceof ReadRejected && lookups.length > 1) this.single.push(...lookups);
       else for (const { reject } of lookups) reject(asUnavailable(error));
     }
   }
@@ -89,5 +89,5 @@ export class EntityLookups {
 }
 
 function asUnavailable(error: unknown): unknown {
-  return error instanceof ReadRefused ? new LogUnavailable(error.message, { cause: error }) : error;
+  return error instanceof ReadRejected ? new LogUnavailable(error.message, { cause: error }) : error;
 }

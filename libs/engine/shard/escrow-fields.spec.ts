@@ -9,7 +9,7 @@ import {
 import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { isDiscarded } from './escrow-fields.js';
 
-it('reports both copies of a retried sale as discarded if a revocation discards the canonical one', () => {
+it('reports both attempts of a retried sale as discarded if a revocation discards the canonical one', () => {
   const type = entityTypeOf({ [counterField]: boundedCounter({ min: 0 }) });
   const { events } = playCounterSteps(type, retriedSales.before);
   const state = rebuildFromLog(type, events);

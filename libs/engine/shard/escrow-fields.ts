@@ -68,8 +68,8 @@ export function revocationVoters(type: EntityType, state: EntityState, actor: Ac
 }
 
 /** Whether a revocation has discarded the event's command: then its change of the counters has no effect in any region. */
-export function isDiscarded(type: EntityType, state: EntityState, copy: Dot): boolean {
-  const dot = canonicalDotOf(copy, state.copies);
+export function isDiscarded(type: EntityType, state: EntityState, attempt: Dot): boolean {
+  const dot = canonicalDotOf(attempt, state.attempts);
   for (const { revocations } of escrowIn(type, state))
     if (revocations.discarded.some((one) => sameDot(one, dot))) return true;
   return false;

@@ -22,7 +22,7 @@ export class EventLookups {
 
   constructor(private readonly context: Pick<RegionContext, 'log' | 'limits'>) {}
 
-  /** @returns `undefined` if the log lacks it @throws LogUnavailable */
+  /** @returns `undefined` if the log does not have it @throws LogUnavailable */
   find(shard: number, { actor, seq }: Dot): Promise<Event | undefined> {
     return new Promise((resolve, reject) => {
       const lookup = { seq, resolve, reject };

@@ -16,7 +16,7 @@ interface Generation {
 
 /**
  * A filter: recognises mutation ids that certainly have no record in the shard yet, without a database query. (An id that
- * was used for another command is refused in `ShardBatch.decideCommand`.) Every received
+ * was used for another command is rejected in `ShardBatch.decideCommand`.) Every received
  * event needs this check, and nearly always the id is new: the query would cost a small batch as much as its commit.
  *
  * A mutation id contains the time and region of its creation (PROTOCOL §5). This table holds the ids of the latest
@@ -26,7 +26,7 @@ interface Generation {
 export class KnownMutations {
   private young: Generation;
   private old: Generation;
-  /** By region: the table holds all records that were created after this time. Absent: it may lack any record. */
+  /** By region: the table holds all records that were created after this time. Absent: any record may be missing. */
   private readonly completeSince: Map<string, number>;
 
   /**
@@ -117,7 +117,7 @@ function numberOf(id: string): number {
 
 /**
  * Records of mutation ids that were created up to this time may have been deleted (milliseconds since 1970). Commands
- * with such an id are refused, because they may have been executed before (PROTOCOL §5).
+ * with such an id are rejected, because they may have been executed before (PROTOCOL §5).
  */
 export class MutationHorizon {
   private raisedMillis = 0;

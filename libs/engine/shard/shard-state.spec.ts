@@ -27,7 +27,7 @@ it('a new leader allows strong reads once it has stored all events from before t
   expect(why(opened, 4, false)).toBeUndefined();
 });
 
-it('refuses strong reads of an eventual type for good, and of a type that is being moved for now', () => {
+it('rejects strong reads of an eventual type for good, and of a type that is being moved for now', () => {
   expect(why(noMoves, 9)).toBe('level_not_available');
   expect(why(closing, 9)).toBe('type_moving');
 });

@@ -113,7 +113,7 @@ export function noteJoinFact(shard: ShardState, fact: JoinFact): JoinAction {
 
 /** Whether the shard's database joins in place of an earlier one of its region (PROTOCOL §9). */
 export function isReplacing({ actors }: ShardState, region: string): boolean {
-  return !actors.isJoined && (actors.successions.get(region)?.replaces.length ?? 0) > 0;
+  return !actors.isJoined && (actors.replacementRecords.get(region)?.replaces.length ?? 0) > 0;
 }
 
 export function storedVector(shard: ShardState): VersionVector {
@@ -176,7 +176,7 @@ function vectorOf(shard: ShardState, which: 'stored' | 'applied'): VersionVector
  * that the type is not strong yet, because a move to strong ends only after every region has confirmed its start. A
  * leader elected after the move also needs all events from before it.
  *
- * @returns why the read is refused; `undefined` if it is possible
+ * @returns why the read is rejected; `undefined` if it is possible
  */
 export function checkStrongRead(
   state: ShardState,

@@ -11,7 +11,7 @@ export async function storedActorsOf(
   region: string,
 ): Promise<readonly Actor[]> {
   const writers = [...(await log.cursors()).values()].flat();
-  const accepted = (await log.owners()).flatMap(({ actors }) => actors.successions.get(region) ?? []);
+  const accepted = (await log.owners()).flatMap(({ actors }) => actors.replacementRecords.get(region) ?? []);
   const actors = [...writers, ...accepted].map(({ actor }) => actor);
   return [...new Set(actors)].filter((actor) => regionOf(actor) === region);
 }

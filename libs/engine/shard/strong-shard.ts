@@ -76,8 +76,8 @@ export class StrongShard {
   private observedEpoch: Epoch = noEpoch;
   /** During a planned handover the leader accepts no new commands. */
   isDraining = false;
-  /** A member that an operator declared as lost. It does not count for majorities of that membership. */
-  excludedMember: { readonly region: string; readonly membership: number } | undefined;
+  /** A voter that an operator declared as lost. It does not count for majorities of that membership. */
+  excludedVoter: { readonly region: string; readonly membership: number } | undefined;
   /** A new membership was applied, and has to be read. */
   hasNewMembership = false;
   /** This leader has received no acks of a majority for an election timeout. */

@@ -32,7 +32,7 @@ const responseMillisMax = 20_000;
 export class AskedRegions {
   /** Why regions were left out. */
   readonly failures: string[] = [];
-  /** By shard: what all responding regions have applied. The state of an entity at a cut never changes. */
+  /** By shard: what all responding regions have applied. The state of an entity at this consistent cut never changes. */
   private cut: readonly VersionVector[] = [];
   private responding: readonly string[];
 

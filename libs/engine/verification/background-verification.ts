@@ -11,7 +11,7 @@ import type { VerificationRuns } from './verification-runs.js';
 export interface BackgroundVerificationParts {
   readonly runs: VerificationRuns;
   readonly workQueue: Pick<WorkQueue, 'stateOf'>;
-  readonly lifecycle: Pick<RegionLifecycle, 'refusal'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'rejection'>;
 }
 
 /** Each process reads the results for its gauges so often. */
@@ -20,7 +20,7 @@ const checkMillis = 60_000;
 const startDelayMillis = 15 * 60_000;
 /** The next run after one that was incomplete or has found differences. */
 const repeatMillis = 3_600_000;
-/** A step that skips something is repeated for so long. A restart of a region must not cost a run of several days. */
+/** A step that skips something is retried for so long. A restart of a region must not cost a run of several days. */
 const patienceMillis = 10 * 60_000;
 /** The pause after a step is so many times as long as the step. */
 const restFactor = 9;
@@ -69,11 +69,11 @@ export class BackgroundVerification implements Runnable {
     }
   }
 
-  /** @returns false if nothing is due, or the step has to be repeated */
+  /** @returns false if nothing is due, or the step has to be retried */
   private async advance(results: VerificationResults): Promise<boolean> {
     const { log, clock, timing, telemetry } = this.context;
     const { runs, workQueue, lifecycle } = this.parts;
-    if (timing.verifyMillis === 0 || !workQueue.stateOf(0) || lifecycle.refusal) return false;
+    if (timing.verifyMillis === 0 || !workQueue.stateOf(0) || lifecycle.rejection) return false;
     // The token of the next step, or the time at which the last run has ended.
     const record = await log.verificationRecord('background');
     const stored = record ?? '0';
@@ -86,7 +86,7 @@ export class BackgroundVerification implements Runnable {
     const { findings, skipped, next } = await runs
       .step({ isDeep: true, after })
       .catch(async (error: unknown) => {
-        // The keys or the release have changed, or the database is a copy.
+        // The keys or the release have changed, or the database is a clone.
         if (error instanceof OperatingError) await log.replaceVerificationRecord('background', record, '0');
         throw error;
       });

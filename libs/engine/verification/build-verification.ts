@@ -35,13 +35,13 @@ export function buildVerification(
     readonly memory: ShardMemory;
     readonly history: History;
     readonly replication: Replication;
-    readonly lifecycle: Pick<RegionLifecycle, 'refusal'>;
+    readonly lifecycle: Pick<RegionLifecycle, 'rejection'>;
     readonly requests: PeerRequests;
   },
 ) {
   let inProgress = 0;
   const serve = async (request: VerificationMessage): Promise<Response> => {
-    if (lifecycle.refusal) throw lifecycle.refusal;
+    if (lifecycle.rejection) throw lifecycle.rejection;
     if (inProgress === requestsMax)
       throw new OperatingError('overloaded', 'too many verifications run at once');
     inProgress += 1;
@@ -58,7 +58,7 @@ export function buildVerification(
     digests: { serve },
     examine: { serve },
     logged: { serve },
-    base: { serve },
+    'base-snapshot': { serve },
     rebuild: {
       authorize() {
         throw new OperatingError('permission_denied', 'only an operator of this region can repair it');
@@ -104,7 +104,7 @@ async function respond(context: RegionContext, request: VerificationMessage): Pr
       const [row] = await log.eventRows({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
       return stored(row?.dot.seq === seq ? hashing.fromUtf8(row.bytes) : undefined);
     }
-    case 'base':
-      return stored((await log.bases([{ type: request.type, id: request.id }], Infinity))[0]);
+    case 'base-snapshot':
+      return stored((await log.baseSnapshots([{ type: request.type, id: request.id }], Infinity))[0]);
   }
 }

@@ -3,7 +3,7 @@ import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { eventOfRow, eventPage, isFullPage } from '../history/event-rows.js';
 import type { CursorRow } from '../ports/event-log.js';
-import { lastDeletedVector } from '../ports/retention-log.js';
+import { lastCompactedVector } from '../ports/retention-log.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -29,7 +29,7 @@ export interface CheckedEvent {
 }
 
 export interface CheckedPage {
-  /** In order. Events that retention may have deleted are not missing, and are left out. */
+  /** In order. Events that retention may have compacted are not missing, and are left out. */
   readonly events: readonly CheckedEvent[];
   /** The first sequence number that was not checked. */
   readonly next: number;
@@ -70,7 +70,7 @@ export async function checkStream(
     });
   }
   const events: CheckedEvent[] = [];
-  let lastDeleted: number | undefined;
+  let lastCompacted: number | undefined;
   let seq = from;
   for (; seq <= last && events.length < limit; seq += 1) {
     const found = present.get(seq);
@@ -78,16 +78,16 @@ export async function checkStream(
       events.push(found);
       continue;
     }
-    // Read after the events: it then covers every deletion that the page shows.
-    lastDeleted ??= seqOf(lastDeletedVector(await context.log.lastDeleted(shard)), actor);
-    if (seq > lastDeleted)
+    // Read after the events: it then covers every compaction that the page shows.
+    lastCompacted ??= seqOf(lastCompactedVector(await context.log.lastCompacted(shard)), actor);
+    if (seq > lastCompacted)
       events.push({
         dot: { actor, seq },
         isIntact: false,
         isFirst: false,
         namedHash: named.get(seq),
       });
-    else seq = Math.min(lastDeleted, (rows.find(({ dot }) => dot.seq > seq)?.dot.seq ?? Infinity) - 1);
+    else seq = Math.min(lastCompacted, (rows.find(({ dot }) => dot.seq > seq)?.dot.seq ?? Infinity) - 1);
   }
   return { events, next: seq };
 }
@@ -118,14 +118,14 @@ export async function checkChain(context: RegionContext, start: LogPlace): Promi
       if (hasBegun && clock.monotonicMillis() > endMillis) return respond({ shard, actor, seq: from });
       hasBegun = true;
       const { events, next } = await checkStream(context, { shard, cursor, from, limit: eventPage.limit });
-      // The comparison of rows finds an entity that has a base.
+      // The comparison of rows finds an entity that has a base snapshot.
       const created = events.flatMap(({ dot, entity, isFirst }) =>
         isFirst && entity && dot.seq <= cursor.applied && userTypes.has(entity.type) ? [entity] : [],
       );
       const hasRow = created.length > 0 ? await log.hasRows(created) : [];
-      const lacking = new Set(created.filter((_entity, at) => !hasRow[at]));
+      const rowless = new Set(created.filter((_entity, at) => !hasRow[at]));
       for (const { dot, entity, isIntact } of events) {
-        if (isIntact && !(entity && lacking.has(entity))) continue;
+        if (isIntact && !(entity && rowless.has(entity))) continue;
         if (damaged.length + withoutRow.length === suspectsMax) return respond({ shard, ...dot });
         if (isIntact && entity) withoutRow.push(entity);
         else damaged.push({ place: { shard, ...dot }, ...(entity && { entity }) });

@@ -1,6 +1,6 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, includes, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { commandKey, type CopiesByDot } from '@atoll/core/crdt/duplicates.js';
+import { commandKey, type AttemptsByDot } from '@atoll/core/crdt/duplicates.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -18,7 +18,7 @@ const historyEventsMax = 100_000;
 export interface HistoryToCheck {
   readonly entity: EntityRef;
   readonly shard: number;
-  /** Of the base or the checkpoint. Its events are not read. */
+  /** Of the base snapshot or the checkpoint. Its events are not read. */
   readonly start: EntityState;
   /** The version of the row, read before. */
   readonly seen: VersionVector;
@@ -45,8 +45,8 @@ export interface CheckedHistory {
   readonly unproven: readonly UnprovenEvent[];
   /** The first ones of each actor. Only these are compared with their successors in the stream. */
   readonly firstEvents: readonly Event[];
-  /** A replay in steps needs the copies and the erasures in advance, and the row may be wrong about them. */
-  readonly copies: CopiesByDot;
+  /** A replay in steps needs the attempts and the erasures in advance, and the row may be wrong about them. */
+  readonly attempts: AttemptsByDot;
   readonly erasures: readonly Event[];
   /** The last erasures of the start. */
   readonly erasedBefore: VersionVector | undefined;
@@ -78,14 +78,14 @@ export async function checkHistory(context: RegionContext, history: HistoryToChe
     else if (checked.namedHash === undefined && checked.hash !== undefined)
       unproven.push({ place, hash: checked.hash });
   }
-  const copies = new Map(start.copies);
+  const attempts = new Map(start.attempts);
   for (const dots of commands.values())
-    if (dots.length > 1) for (const dot of dots) copies.set(dotKey(dot), dots);
+    if (dots.length > 1) for (const dot of dots) attempts.set(dotKey(dot), dots);
   return {
     ...found,
     damaged,
     unproven: unproven.slice(0, unprovenMax),
-    copies,
+    attempts,
     erasedBefore: start.erased?.by,
   };
 }

@@ -40,7 +40,7 @@ interface ComparedRange {
 
 /** How often a range is shortened, because a region has not reached its end. */
 const shorteningsMax = 4;
-/** A base or a checkpoint can be later than the cut. The entity is then examined again after a pause, at a new cut. */
+/** A base snapshot or a checkpoint can be later than the cut. The entity is then examined again after a pause, at a new cut. */
 const laterCutsMax = 5;
 const laterCutMillis = 300;
 
@@ -108,9 +108,9 @@ export class Comparison {
     return undefined;
   }
 
-  /** The entity of an event that a region lacks, as each other region stores it. */
-  private async entitiesAt(place: LogPlace, lacking: string): Promise<readonly EntityRef[]> {
-    const others = this.regions.all.filter((region) => region !== lacking);
+  /** The entity of an event that a region is missing, as each other region stores it. */
+  private async entitiesAt(place: LogPlace, incompleteRegion: string): Promise<readonly EntityRef[]> {
+    const others = this.regions.all.filter((region) => region !== incompleteRegion);
     return [...(await this.regions.events(place, others)).values()].map(({ event }) => event.entity);
   }
 
@@ -235,7 +235,7 @@ export class Comparison {
     own: Examined & { readonly region: string },
     all: readonly Examined[],
   ): Promise<void> {
-    const { region, unproven = [], problem = 'its response lacks the entity' } = own;
+    const { region, unproven = [], problem = 'its response does not have the entity' } = own;
     const cause = causeOf(own, all);
     if (!cause) {
       if (own.replay === undefined)

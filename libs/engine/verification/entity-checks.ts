@@ -23,10 +23,14 @@ import { describeType, type TypeDescription } from '@atoll/core/entity/type-comp
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { hashToShard, shardOfEntity } from '@atoll/core/events/sharding.js';
-import { decodeBase, emptyBase, type Base } from '@atoll/core/retention/base.js';
+import {
+  decodeBaseSnapshot,
+  emptyBaseSnapshot,
+  type BaseSnapshot,
+} from '@atoll/core/retention/base-snapshot.js';
 import { entitiesAtOnce, readShortHistories } from '../history/event-rows.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
-import { checkReadableBase } from '../executor/readable-history.js';
+import { checkReadableBaseSnapshot } from '../executor/readable-history.js';
 import { eventsOf, storedCheckpoint, type ReadEvents } from '../history/entity-events.js';
 import { replayEntity } from '../history/replay-entity.js';
 import { sleep } from '../ports/clock.js';
@@ -58,8 +62,8 @@ const entityMillisMax = 10_000;
 /** A policy that reads the clock then gets another time. */
 const secondReplayDelayMillis = 2;
 
-/** The replay of an entity whose base cannot be decoded. No state has this digest. */
-const unreadableBase = 'unreadable';
+/** The replay of an entity whose base snapshot cannot be decoded. No state has this digest. */
+const unreadableBaseSnapshot = 'unreadable';
 const laterRelease: Examined = { problem: 'another process of the region has a later release' };
 
 /** An entity as it was read. `state` is `undefined` if it has no row, or that cannot be decoded. */
@@ -71,18 +75,18 @@ interface Subject {
 
 /** How an entity is replayed. */
 interface Source {
-  readonly base: Base;
+  readonly baseSnapshot: BaseSnapshot;
   readonly usesCheckpoint: boolean;
   /** Monotonic milliseconds. */
   readonly deadlineMillis: number;
-  /** All events above the base, if they were read already. */
+  /** All events above the base snapshot, if they were read already. */
   readonly events?: readonly Event[] | undefined;
-  /** Absent: the replay believes the row about copies and erasures. */
+  /** Absent: the replay believes the row about attempts and erasures. */
   readonly history?: CheckedHistory;
 }
 
 /** What was read for several entities together. */
-type ReadAhead = Pick<Source, 'base' | 'events'>;
+type ReadAhead = Pick<Source, 'baseSnapshot' | 'events'>;
 
 /** Regions with equal digests compute equal states from equal events. Defaults are not part of a state. */
 export function rulesOf({ hashing }: RegionContext, type: EntityType): string {
@@ -97,7 +101,7 @@ function rulesText({ onDelete, fields }: TypeDescription): string {
   return canonicalText([storedFormat, onDelete, Object.fromEntries(policies)]);
 }
 
-/** What one region computes about the entities of a type at a cut (PROTOCOL §18). Methods throw `LogUnavailable`. */
+/** What one region computes about the entities of a type at a consistent cut (PROTOCOL §18). Methods throw `LogUnavailable`. */
 export class EntityChecks {
   constructor(
     private readonly context: RegionContext,
@@ -105,7 +109,7 @@ export class EntityChecks {
     private readonly cutOfShard: (shard: number) => VersionVector,
   ) {}
 
-  /** @throws OperatingError if this region has other rules for the type, or lacks a part of the cut */
+  /** @throws OperatingError if this region has other rules for the type, or is missing a part of the cut */
   static async at(
     context: RegionContext,
     request: Pick<DigestsRequest, 'type' | 'rules' | 'cut'>,
@@ -114,11 +118,11 @@ export class EntityChecks {
     if (!type || rulesOf(context, type) !== request.rules)
       throw new OperatingError(
         'precondition_failed',
-        `it has other fields or policies of ${request.type}; repeat the verification after the deploy`,
+        `it has other fields or policies of ${request.type}; retry the verification after the deploy`,
       );
     const cursors = await context.log.cursors(true);
     if (!request.cut.every((vector, shard) => covers(vectorOf(cursors.get(shard) ?? [], 'applied'), vector)))
-      throw new OperatingError('not_caught_up', 'its database lacks events that it had reported');
+      throw new OperatingError('not_caught_up', 'its database is missing events that it had reported');
     return new EntityChecks(context, type, (shard) => request.cut[shard] ?? emptyVector);
   }
 
@@ -146,9 +150,9 @@ export class EntityChecks {
         if (entities === rangeEntitiesMax || (entities > 0 && clock.monotonicMillis() > endMillis))
           return respond(id);
         entities += 1;
-        const { digest = '', isRight = false } =
+        const { digest = '', isCorrect = false } =
           (await attemptRead(() => this.inspect(subject, isDeep, ahead.get(id)))) ?? {};
-        if (!isRight) wrong.push(id);
+        if (!isCorrect) wrong.push(id);
         if (digest !== '') getOrPut(buckets, bucketOf(id, level), () => []).push(id, digest);
       }
     }
@@ -162,63 +166,74 @@ export class EntityChecks {
     const entities: Examined[] = [];
     for (const id of ids) {
       const entity = { type: this.type.name, id };
-      const base = await this.baseOf(entity);
-      const examined = await this.examineOne(entity, base);
-      // A replay lacks the events that retention deletes meanwhile.
+      const baseSnapshot = await this.baseSnapshotOf(entity);
+      const examined = await this.examineOne(entity, baseSnapshot);
+      // A replay does not have the events that are compacted meanwhile.
       entities.push(
-        base === (await this.baseOf(entity)) ? examined : { problem: 'its base has moved', mayPass: true },
+        baseSnapshot === (await this.baseSnapshotOf(entity))
+          ? examined
+          : { problem: 'its base snapshot has moved', mayPass: true },
       );
       if (clock.monotonicMillis() > endMillis) break;
     }
     return { kind: 'examined', entities };
   }
 
-  /** The stored base, as text. */
-  async baseOf(entity: EntityRef): Promise<string | undefined> {
-    return (await this.context.log.bases([entity], Infinity))[0];
+  /** The stored base snapshot, as text. */
+  async baseSnapshotOf(entity: EntityRef): Promise<string | undefined> {
+    return (await this.context.log.baseSnapshots([entity], Infinity))[0];
   }
 
-  /** @returns `undefined` if the base cannot be decoded, or the history is too long */
+  /** @returns `undefined` if the base snapshot cannot be decoded, or the history is too long */
   history(entity: EntityRef): Promise<CheckedHistory | undefined> {
     return attemptRead(async () => {
-      const base = this.decodeBase(entity, await this.baseOf(entity));
-      return (await this.checkedSource(await this.read(entity), base)).history;
+      const baseSnapshot = this.decodeBaseSnapshot(entity, await this.baseSnapshotOf(entity));
+      return (await this.checkedSource(await this.read(entity), baseSnapshot)).history;
     });
   }
 
-  /** The digest of the entity at the cut, with another base. `undefined` if that does not fit the events of this region. */
-  replayFrom(entity: EntityRef, base: string): Promise<string | undefined> {
+  /** The digest of the entity at the cut, with another base snapshot. `undefined` if that does not fit the events of this region. */
+  replayFrom(entity: EntityRef, baseSnapshot: string): Promise<string | undefined> {
     return attemptRead(async () => {
-      const { state, history, base: decoded } = await this.rebuilt(entity, base);
-      // A base from before an erasure would bring the erased values back into the database.
+      const { state, history, baseSnapshot: decoded } = await this.rebuilt(entity, baseSnapshot);
+      // A base snapshot from before an erasure would bring the erased values back into the database.
       const hasErased = covers(decoded.state.erased?.by ?? emptyVector, state.erased?.by ?? emptyVector);
       return hasErased && !history.unproven.some(isAbsent) ? this.digestOf(state) : undefined;
     });
   }
 
-  /** The state at the cut. @param baseText absent: the stored base @throws OperatingError if an event is damaged */
-  async rebuilt(entity: EntityRef, baseText?: string) {
-    const base = this.decodeBase(entity, baseText ?? (await this.baseOf(entity)));
+  /** The state at the cut. @param baseSnapshotText absent: the stored base snapshot @throws OperatingError if an event is damaged */
+  async rebuilt(entity: EntityRef, baseSnapshotText?: string) {
+    const baseSnapshot = this.decodeBaseSnapshot(
+      entity,
+      baseSnapshotText ?? (await this.baseSnapshotOf(entity)),
+    );
     const subject = { entity, row: undefined, state: undefined };
-    // A checkpoint may come from the damaged base.
-    const source = await this.checkedSource(subject, base, { mayUseCheckpoint: baseText === undefined });
+    // A checkpoint may come from the damaged base snapshot.
+    const source = await this.checkedSource(subject, baseSnapshot, {
+      mayUseCheckpoint: baseSnapshotText === undefined,
+    });
     const { history } = source;
     if (history.damaged.length > 0)
       throw new OperatingError('precondition_failed', `an event of ${entityKey(entity)} is damaged`);
-    return { state: await this.replay(subject, this.cutOf(entity), source), history, base };
+    return { state: await this.replay(subject, this.cutOf(entity), source), history, baseSnapshot };
   }
 
-  private async examineOne(entity: EntityRef, baseText: string | undefined): Promise<Examined> {
+  private async examineOne(entity: EntityRef, baseSnapshotText: string | undefined): Promise<Examined> {
     const subject = await this.read(entity);
-    const base = attempt(() =>
-      baseText === undefined ? emptyBase : decodeBase(this.type, parseJson(baseText) as Json),
+    const baseSnapshot = attempt(() =>
+      baseSnapshotText === undefined
+        ? emptyBaseSnapshot
+        : decodeBaseSnapshot(this.type, parseJson(baseSnapshotText) as Json),
     );
-    if (!base)
-      return (await this.isTypeCurrent()) ? { replay: unreadableBase, cause: 'result' } : laterRelease;
+    if (!baseSnapshot)
+      return (await this.isTypeCurrent())
+        ? { replay: unreadableBaseSnapshot, cause: 'result' }
+        : laterRelease;
     const cut = this.cutOf(entity);
     try {
-      checkReadableBase(entity, base);
-      const source = await this.checkedSource(subject, base);
+      checkReadableBaseSnapshot(entity, baseSnapshot);
+      const source = await this.checkedSource(subject, baseSnapshot);
       const { damaged, unproven, firstEvents } = source.history;
       if (damaged.length > 0) return { cause: 'log' };
       const replay = this.digestOf(await this.replay(subject, cut, source));
@@ -226,42 +241,43 @@ export class EntityChecks {
       await sleep(this.context.clock, secondReplayDelayMillis);
       if (replay !== this.digestOf(await this.replay(subject, cut, source)))
         return { ...found, cause: 'impure' };
-      if (await this.isRight(subject, replay, source)) return found;
+      if (await this.isCorrect(subject, replay, source)) return found;
       if (!(await this.isTypeCurrent())) return laterRelease;
       const events = firstEvents.filter(({ dot }) => includes(cut, dot));
       const isOrdered = attempt(() =>
-        dependsOnOrder(this.type, base, events, (state) => this.digestOf(state)),
+        dependsOnOrder(this.type, baseSnapshot, events, (state) => this.digestOf(state)),
       );
       return { ...found, cause: isOrdered === true ? 'order' : 'row' };
     } catch (error) {
       if (isStorageError(error) || !(error instanceof Error)) throw error;
-      const mayPass = error instanceof OperatingError && error.code === 'history_deleted';
+      const mayPass = error instanceof OperatingError && error.code === 'history_compacted';
       return { problem: error.message.slice(0, 500).toWellFormed(), mayPass };
     }
   }
 
-  /** Whether this process knows the type as the database does. If not, it may misread a right row of another process. */
+  /** Whether this process knows the type as the database does. If not, it may misread a correct row of another process. */
   private async isTypeCurrent(): Promise<boolean> {
     const stored = (await this.context.log.learnTypes([])).find(({ name }) => name === this.type.name);
     return stored === undefined || rulesText(stored) === rulesText(describeType(this.type));
   }
 
-  /** A source that does not depend on the row. @throws OperatingError history_deleted, too_large */
+  /** A source that does not depend on the row. @throws OperatingError history_compacted, too_large */
   private async checkedSource(
     { entity, state = emptyEntity }: Subject,
-    base: Base,
+    baseSnapshot: BaseSnapshot,
     { mayUseCheckpoint = true } = {},
   ) {
     const { context, type } = this;
     const deadlineMillis = context.clock.monotonicMillis() + entityMillisMax;
     const checkpoint =
-      mayUseCheckpoint && (await attemptRead(() => storedCheckpoint(context, { entity, type }, base)));
-    const start = checkpoint && this.isLong(checkpoint.state, base) ? checkpoint : base;
+      mayUseCheckpoint &&
+      (await attemptRead(() => storedCheckpoint(context, { entity, type }, baseSnapshot)));
+    const start = checkpoint && this.isLong(checkpoint.state, baseSnapshot) ? checkpoint : baseSnapshot;
     const cut = this.cutOf(entity);
     if (!covers(cut, start.known))
       throw new OperatingError(
-        'history_deleted',
-        'its base or checkpoint has events that another region lacks',
+        'history_compacted',
+        'its base snapshot or checkpoint has events that another region is missing',
       );
     const shard = this.shardOf(entity);
     const history = await checkHistory(context, {
@@ -272,7 +288,7 @@ export class EntityChecks {
       cut,
       deadlineMillis,
     });
-    return { base, usesCheckpoint: start !== base, deadlineMillis, history };
+    return { baseSnapshot, usesCheckpoint: start !== baseSnapshot, deadlineMillis, history };
   }
 
   /** The digest of an entity at the cut. A row that seems wrong is only a suspect: `examine` decides. */
@@ -281,44 +297,47 @@ export class EntityChecks {
     const { entity, row, state } = subject;
     if (!row || !state) return undefined;
     if (!isDeep && this.isWithinCut(subject))
-      return { digest: this.digestOf(state), isRight: this.hasColumnsOf(row, state) };
-    const base = ahead?.base ?? this.decodeBase(entity, await this.baseOf(entity));
+      return { digest: this.digestOf(state), isCorrect: this.hasColumnsOf(row, state) };
+    const baseSnapshot =
+      ahead?.baseSnapshot ?? this.decodeBaseSnapshot(entity, await this.baseSnapshotOf(entity));
     const cut = this.cutOf(entity);
-    const isLong = this.isLong(state, base);
-    if (isLong && !covers(cut, (await storedCheckpoint(context, { entity, type }, base)).known))
+    const isLong = this.isLong(state, baseSnapshot);
+    if (isLong && !covers(cut, (await storedCheckpoint(context, { entity, type }, baseSnapshot)).known))
       return undefined;
     const deadlineMillis = context.clock.monotonicMillis() + entityMillisMax;
-    const source = { base, usesCheckpoint: !isDeep || isLong, deadlineMillis, events: ahead?.events };
+    const source = { baseSnapshot, usesCheckpoint: !isDeep || isLong, deadlineMillis, events: ahead?.events };
     const digest = this.digestOf(await this.replay(subject, cut, source));
-    return { digest, isRight: await this.isRight(subject, digest, source) };
+    return { digest, isCorrect: await this.isCorrect(subject, digest, source) };
   }
 
-  /** Reads the bases of entities with one statement, and their short histories with another one. @returns by id */
+  /** Reads the base snapshots of entities with one statement, and their short histories with another one. @returns by id */
   private async readAhead(subjects: readonly Subject[]): Promise<ReadonlyMap<string, ReadAhead>> {
     const { context } = this;
     if (subjects.length === 0) return new Map();
-    const bases = await context.log.bases(
+    const baseSnapshots = await context.log.baseSnapshots(
       subjects.map(({ entity }) => entity),
       pageBytesMax,
     );
-    const readable = subjects.slice(0, bases.length).flatMap(({ entity, state: present }, at) => {
-      const base = attempt(() => this.decodeBase(entity, bases[at]));
-      return base && present ? [{ entity, shard: this.shardOf(entity), present, base }] : [];
+    const readable = subjects.slice(0, baseSnapshots.length).flatMap(({ entity, state: present }, at) => {
+      const baseSnapshot = attempt(() => this.decodeBaseSnapshot(entity, baseSnapshots[at]));
+      return baseSnapshot && present ? [{ entity, shard: this.shardOf(entity), present, baseSnapshot }] : [];
     });
     const histories = await readShortHistories(context, readable);
-    return new Map(readable.map(({ entity: { id }, base }) => [id, { base, events: histories.get(id) }]));
+    return new Map(
+      readable.map(({ entity: { id }, baseSnapshot }) => [id, { baseSnapshot, events: histories.get(id) }]),
+    );
   }
 
   /** Whether row and checkpoint are what the log gives. @param replay the digest of the entity at the cut */
-  private async isRight(subject: Subject, replay: string, source: Source): Promise<boolean> {
+  private async isCorrect(subject: Subject, replay: string, source: Source): Promise<boolean> {
     const { entity, row, state } = subject;
     if (!row || !state) return !row && replay === '';
     // The owner of the shard computes it again (PROTOCOL §12).
     if (state.isOutdated)
       return [...this.type.fields.values()].some(({ revision }) => revision !== undefined);
     if (state.events === 0 || !this.hasColumnsOf(row, state)) return false;
-    // A row that lacks events of its base is wrong, and cannot be replayed.
-    if (!covers(state.seen, source.base.known)) return false;
+    // A row that is missing events of its base snapshot is wrong, and cannot be replayed.
+    if (!covers(state.seen, source.baseSnapshot.known)) return false;
     const cut = this.cutOf(entity);
     const ofRow = covers(cut, state.seen)
       ? replay
@@ -339,8 +358,8 @@ export class EntityChecks {
     return state !== undefined && !state.isOutdated && covers(this.cutOf(entity), state.seen);
   }
 
-  private isLong(state: EntityState, base: Base): boolean {
-    return state.events - base.state.events > this.context.limits.replayEventsMax;
+  private isLong(state: EntityState, baseSnapshot: BaseSnapshot): boolean {
+    return state.events - baseSnapshot.state.events > this.context.limits.replayEventsMax;
   }
 
   private hasColumnsOf({ entity, shard, value }: EntityRow, state: EntityState): boolean {
@@ -358,15 +377,15 @@ export class EntityChecks {
     source: Source,
   ): Promise<EntityState> {
     const { context, type } = this;
-    const { base, usesCheckpoint, deadlineMillis, events, history } = source;
+    const { baseSnapshot, usesCheckpoint, deadlineMillis, events, history } = source;
     const present = history ? outlineOf(history, upTo) : { ...state, seen: emptyVector };
     const logged = { type, entity, shard: this.shardOf(entity), present, deadlineMillis };
-    // Each region may have an actor that the vector lacks.
+    // Each region may have an actor that the vector does not have.
     const actorsMax = upTo.size + context.allRegions.length;
     const read = events
       ? async () => events
       : inParts(eventsOf(context, logged), Math.floor(statementRowsMax / actorsMax) || 1);
-    return replayEntity(context, logged, upTo, { base, usesCheckpoint, read });
+    return replayEntity(context, logged, upTo, { baseSnapshot, usesCheckpoint, read });
   }
 
   private async read(entity: EntityRef): Promise<Subject> {
@@ -407,11 +426,13 @@ export class EntityChecks {
   }
 
   /** @throws OperatingError internal, entity_quarantined */
-  private decodeBase(entity: EntityRef, text: string | undefined): Base {
-    const base =
-      text === undefined ? emptyBase : decodeStored(entity, text, (json) => decodeBase(this.type, json));
-    checkReadableBase(entity, base);
-    return base;
+  private decodeBaseSnapshot(entity: EntityRef, text: string | undefined): BaseSnapshot {
+    const baseSnapshot =
+      text === undefined
+        ? emptyBaseSnapshot
+        : decodeStored(entity, text, (json) => decodeBaseSnapshot(this.type, json));
+    checkReadableBaseSnapshot(entity, baseSnapshot);
+    return baseSnapshot;
   }
 
   /** Without the parts in which regions may differ (INV-4). Empty for an entity without events. */
@@ -431,10 +452,10 @@ export class EntityChecks {
 }
 
 /** What a replay in steps needs to know in advance. */
-function outlineOf({ copies, erasures, erasedBefore }: CheckedHistory, upTo: VersionVector): EntityState {
+function outlineOf({ attempts, erasures, erasedBefore }: CheckedHistory, upTo: VersionVector): EntityState {
   const counted = erasures.filter(({ dot, context }) => includes(upTo, dot) && covers(upTo, context));
   const by = erasuresAfter(erasedBefore, counted);
-  return { ...emptyEntity, copies, ...(by.size > 0 && { erased: { by, events: emptyVector } }) };
+  return { ...emptyEntity, attempts, ...(by.size > 0 && { erased: { by, events: emptyVector } }) };
 }
 
 /** Reads at most `partEvents` of each actor with one statement. */

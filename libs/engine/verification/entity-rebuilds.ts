@@ -20,7 +20,7 @@ type RebuildRequest = Extract<Request, { readonly kind: 'rebuild' }>;
 
 export interface EntityRebuildsParts {
   readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay' | 'stateOf'>;
-  readonly receiver: Pick<Receiver, 'resumeRefused'>;
+  readonly receiver: Pick<Receiver, 'resumeRejected'>;
   readonly cache: Pick<EntityCache, 'remove'>;
   readonly checkpoints: Pick<EntityCheckpoints, 'forget' | 'grown'>;
   readonly stable: (shard: number) => VersionVector;
@@ -37,13 +37,13 @@ export class EntityRebuilds {
   async rebuild(request: RebuildRequest, shard: ShardState): Promise<void> {
     const { workQueue, receiver } = this.parts;
     await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));
-    // Events may wait for what the damaged row lacked, or could not be stored because it was unreadable.
+    // Events may wait for what the damaged row was missing, or could not be stored because it was unreadable.
     workQueue.replay(shard.shard, { type: request.type, id: request.id });
-    if (workQueue.stateOf(shard.shard) === shard) receiver.resumeRefused(shard);
+    if (workQueue.stateOf(shard.shard) === shard) receiver.resumeRejected(shard);
   }
 
   private async replace(
-    { type: name, id, base, baseBefore }: RebuildRequest,
+    { type: name, id, baseSnapshot, baseSnapshotBefore }: RebuildRequest,
     shard: ShardState,
   ): Promise<void> {
     const { log, hashing, userTypes } = this.context;
@@ -58,15 +58,15 @@ export class EntityRebuilds {
       unapplied.map(({ dot }) => dot),
     );
     const checks = new EntityChecks(this.context, type, () => applied);
-    const storedBase = await checks.baseOf(entity);
+    const storedBaseSnapshot = await checks.baseSnapshotOf(entity);
     const changed = new OperatingError(
       'unavailable',
-      `the base or the owner of ${key} has changed; repeat the repair`,
+      `the base snapshot or the owner of ${key} has changed; retry the repair`,
     );
-    if (hashing.sha256OfText(storedBase ?? '') !== baseBefore) throw changed;
-    const { state, history, base: newBase } = await checks.rebuilt(entity, base);
+    if (hashing.sha256OfText(storedBaseSnapshot ?? '') !== baseSnapshotBefore) throw changed;
+    const { state, history, baseSnapshot: newBaseSnapshot } = await checks.rebuilt(entity, baseSnapshot);
     const conflicts = new EntityConflicts({ summary: undefined, conflicts: undefined });
-    conflicts.replace(type, state.copies, await log.trackedConflicts(entity, emptyVector));
+    conflicts.replace(type, state.attempts, await log.trackedConflicts(entity, emptyVector));
     const whole = {
       ...withConflicts(state, conflicts.known(stable(shard.shard))),
       dependencies: combineDependencies(undefined, history.dependencies, stable),
@@ -84,8 +84,11 @@ export class EntityRebuilds {
       shard: shard.shard,
       fence: shard.fence,
       row: state.events === 0 ? undefined : row,
-      baseBefore: storedBase,
-      base: base === undefined ? undefined : { state: base, events: newBase.state.events },
+      baseSnapshotBefore: storedBaseSnapshot,
+      baseSnapshot:
+        baseSnapshot === undefined
+          ? undefined
+          : { state: baseSnapshot, events: newBaseSnapshot.state.events },
     });
     if (!isReplaced) throw changed;
     if (state.events >= this.context.limits.checkpointEvents) checkpoints.grown(shard.shard, entity, state);

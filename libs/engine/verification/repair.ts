@@ -16,12 +16,12 @@ export interface RepairParts extends AskedRegionsParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
 }
 
-/** Events that one repair restores. A database that lacks more is replaced. */
+/** Events that one repair restores. A database that is missing more is replaced. */
 const restoredMax = 256;
 
-/** The repair cannot prove that its result would be right. */
-class Refused extends Error {
-  override readonly name = 'Refused';
+/** The repair cannot prove that its result would be correct. */
+class RepairRejected extends Error {
+  override readonly name = 'RepairRejected';
 }
 
 /**
@@ -29,7 +29,7 @@ class Refused extends Error {
  *
  *     restore its events ──► compare its replay with those of the others ──► rebuild the row, in the owner of its shard
  *                                     │ differs                                   ▲
- *                                     └──► take the base of the others ───────────┘
+ *                                     └──► take the base snapshot of the others ──┘
  */
 export class Repair {
   private readonly restored = new Set<string>();
@@ -67,14 +67,14 @@ export class Repair {
     try {
       for (const place of places) await repair.restore(place);
       const isRebuilt = hasRow && (await repair.repairEntity(entity));
-      if (repair.unrestored !== undefined) throw new Refused(repair.unrestored);
+      if (repair.unrestored !== undefined) throw new RepairRejected(repair.unrestored);
       const { size } = repair.restored;
       const state = !isRebuilt && size === 0 ? 'sound' : dryRun ? 'repairable' : 'repaired';
       return { state, events: size, reason: undefined };
     } catch (error) {
-      if (!(error instanceof Refused)) throw error;
+      if (!(error instanceof RepairRejected)) throw error;
       return {
-        state: 'refused',
+        state: 'rejected',
         events: repair.restored.size,
         reason: [error.message, ...regions.failures].join('; '),
       };
@@ -89,39 +89,39 @@ export class Repair {
     await regions.takeCut();
     const about = regions.about(type);
     const checks = await EntityChecks.at(context, about);
-    const isLogRight = (): boolean => !request.dryRun || this.restored.size === 0;
-    for (let count = -1; count < this.restored.size && isLogRight();) {
+    const isLogCorrect = (): boolean => !request.dryRun || this.restored.size === 0;
+    for (let count = -1; count < this.restored.size && isLogCorrect();) {
       count = this.restored.size;
       const { damaged = [], unproven = [] } = (await checks.history(entity)) ?? {};
       for (const dot of damaged) await this.restore({ shard, ...dot });
       for (const event of unproven) await this.restoreUnproven(event, entity);
     }
     // What else is wrong shows only when the events are restored.
-    if (!isLogRight()) return false;
-    const baseBefore = await checks.baseOf(entity);
+    if (!isLogCorrect()) return false;
+    const baseSnapshotBefore = await checks.baseSnapshotOf(entity);
     const responses = await regions.ask({ kind: 'examine', ...about, ids: [entity.id] }, 'examined');
     const all = new Map<string, Examined>(
       [...responses].map(([region, { entities }]) => [region, entities[0] ?? {}]),
     );
     const own: Examined = all.get(context.identity.region) ?? {};
     const others = regions.others.flatMap((region) => all.get(region) ?? []);
-    if (own.cause === 'impure') throw new Refused('a policy is not pure; deploy one that is');
-    if (own.mayPass) throw new Refused(`${own.problem}; repeat the repair`);
+    if (own.cause === 'impure') throw new RepairRejected('a policy is not pure; deploy one that is');
+    if (own.mayPass) throw new RepairRejected(`${own.problem}; retry the repair`);
     const trusted = this.trusted(all, ({ replay }) => replay)?.replay;
-    const isProven = baseBefore === undefined && own.unproven === undefined;
+    const isProven = baseSnapshotBefore === undefined && own.unproven === undefined;
     const isConfirmed =
       own.replay !== undefined &&
       (request.from === undefined ? this.areWitnesses(others, own, isProven) : own.replay === trusted);
-    // Also a right row is rebuilt after a restored event: the owner may have the damaged one in memory, or have stopped at it.
+    // Also a correct row is rebuilt after a restored event: the owner may have the damaged one in memory, or have stopped at it.
     if (isConfirmed && own.cause === undefined && this.restored.size === 0) return false;
-    const base = isConfirmed ? undefined : await this.findBase(checks, entity, trusted);
-    // No event above the new base is damaged, and retention deletes the others.
-    if (base !== undefined) this.unrestored = undefined;
+    const baseSnapshot = isConfirmed ? undefined : await this.findBaseSnapshot(checks, entity, trusted);
+    // No event above the new base snapshot is damaged, and compaction deletes the others.
+    if (baseSnapshot !== undefined) this.unrestored = undefined;
     if (request.dryRun) return true;
     const { hashing } = context;
     const change = {
-      baseBefore: hashing.sha256OfText(baseBefore ?? ''),
-      ...(base !== undefined && { base }),
+      baseSnapshotBefore: hashing.sha256OfText(baseSnapshotBefore ?? ''),
+      ...(baseSnapshot !== undefined && { baseSnapshot }),
     };
     await this.parts.router.sendToOwner({ kind: 'rebuild', shard, ...entity, ...change });
     return true;
@@ -133,34 +133,47 @@ export class Repair {
    * @param isProven hashes prove all that the replay has read. A majority is enough then; otherwise no region may contradict
    */
   private areWitnesses(others: readonly Examined[], own: Examined, isProven: boolean): boolean {
-    const lacksEvent = own.unproven?.some(isAbsent) === true;
-    if (this.regions.others.length === 0) return !lacksEvent && own.cause !== 'result';
+    const hasMissingEvent = own.unproven?.some(isAbsent) === true;
+    if (this.regions.others.length === 0) return !hasMissingEvent && own.cause !== 'result';
     const replayed = others.filter(({ replay }) => replay !== undefined);
     const agreeing = replayed.filter(({ replay }) => replay === own.replay);
     if (isProven) return agreeing.length > 0 && causeOf(own, [own, ...others]) !== 'result';
-    // All regions may lack the event that the row names. Only a right row shows that it never existed.
-    const hasWitness = agreeing.some(({ cause }) => !lacksEvent || cause === undefined);
+    // All regions may be missing the event that the row names. Only a correct row shows that it never existed.
+    const hasWitness = agreeing.some(({ cause }) => !hasMissingEvent || cause === undefined);
     return hasWitness && agreeing.length === replayed.length && own.cause !== 'result';
   }
 
-  /** The base of the other regions, if the events of this region give the trusted replay with it. */
-  private async findBase(
+  /** The base snapshot of the other regions, if the events of this region give the trusted replay with it. */
+  private async findBaseSnapshot(
     checks: EntityChecks,
     entity: EntityRef,
     trusted: string | undefined,
   ): Promise<string> {
-    const offers = await this.regions.ask({ kind: 'base', ...entity }, 'stored', this.regions.others);
-    const base = this.trusted(offers, ({ text }) => text)?.text;
-    if (base !== undefined && trusted !== undefined && (await checks.replayFrom(entity, base)) === trusted)
-      return base;
-    if (this.unrestored !== undefined) throw new Refused(this.unrestored);
-    const hasBase = [...offers.values()].some(({ text }) => text !== undefined);
-    if (this.request.from === undefined && (trusted === undefined || (hasBase && base === undefined)))
-      throw new Refused('fewer than two other regions agree, or not all; name the right one with --from');
-    throw new Refused(
-      base === undefined
+    const offers = await this.regions.ask(
+      { kind: 'base-snapshot', ...entity },
+      'stored',
+      this.regions.others,
+    );
+    const baseSnapshot = this.trusted(offers, ({ text }) => text)?.text;
+    if (
+      baseSnapshot !== undefined &&
+      trusted !== undefined &&
+      (await checks.replayFrom(entity, baseSnapshot)) === trusted
+    )
+      return baseSnapshot;
+    if (this.unrestored !== undefined) throw new RepairRejected(this.unrestored);
+    const hasBaseSnapshot = [...offers.values()].some(({ text }) => text !== undefined);
+    if (
+      this.request.from === undefined &&
+      (trusted === undefined || (hasBaseSnapshot && baseSnapshot === undefined))
+    )
+      throw new RepairRejected(
+        'fewer than two other regions agree, or not all; name the correct one with --from',
+      );
+    throw new RepairRejected(
+      baseSnapshot === undefined
         ? 'its events give another result here; verify with --deep, and compare the code of the regions'
-        : 'the base of the other regions does not fit its events; if they have deleted fewer events, repeat the repair later',
+        : 'the base snapshot of the other regions does not fit its events; if they have compacted fewer events, retry the repair later',
     );
   }
 
@@ -169,7 +182,7 @@ export class Repair {
     const { shard, actor, seq } = place;
     const cursor = (await this.context.log.cursors()).get(shard)?.find((one) => one.actor === actor);
     if (!cursor || seq > cursor.stored)
-      throw new Refused(`this region has never stored ${formatDot(place, shard)}`);
+      throw new RepairRejected(`this region has never stored ${formatDot(place, shard)}`);
     const { events } = await checkStream(this.context, { shard, cursor, from: seq, limit: restoredMax });
     const end = events.findIndex(({ dot, isIntact }, at) => isIntact || dot.seq !== seq + at);
     const damaged = events.slice(0, end < 0 ? undefined : end);
@@ -187,7 +200,7 @@ export class Repair {
     }
   }
 
-  /** No chain proves such an event, so it is trusted as a base is. The others may have deleted it too. */
+  /** No chain proves such an event, so it is trusted as a base snapshot is. The others may have compacted it too. */
   private async restoreUnproven({ place, hash }: UnprovenEvent, entity: EntityRef): Promise<void> {
     const found = this.trusted(await this.regions.events(place, this.regions.others), (one) => one.hash);
     if (found && found.hash !== hash && entityKey(found.event.entity) === entityKey(entity))
@@ -196,7 +209,7 @@ export class Repair {
 
   private async store(stored: StoredEvent): Promise<void> {
     if (this.restored.size === restoredMax)
-      throw new Refused(`more than ${restoredMax} events are damaged; repeat the repair`);
+      throw new RepairRejected(`more than ${restoredMax} events are damaged; retry the repair`);
     if (!this.request.dryRun) await this.context.log.restoreEvent(stored);
     this.restored.add(`${stored.event.shard} ${dotKey(stored.event.dot)}`);
   }

@@ -41,7 +41,7 @@ const progress = object({
 type Progress = TypeOf<typeof progress>;
 
 const storedResults = object({
-  /** The database that made them: a copy of it has verified nothing. */
+  /** The database that made them: a clone of it has verified nothing. */
   actor: text(200),
   last: optional(
     object({ endedMillis: count(), isDeep: flag, isComplete: flag, entities: count(), findings: count() }),
@@ -50,7 +50,7 @@ const storedResults = object({
   differences,
   /** A deep run has found some of the differences, so only a deep run ends them. */
   needsDeepRun: flag,
-  /** When the last difference was found. A run that has begun before may have passed the entity while it was right. */
+  /** When the last difference was found. A run that has begun before may have passed the entity while it was correct. */
   foundMillis: count(),
 });
 

@@ -6,7 +6,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import { entityKey } from '@atoll/core/events/event.js';
-import { encodeBase } from '@atoll/core/retention/base.js';
+import { encodeBaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
@@ -86,32 +86,35 @@ function lie(world: MemoryWorld, liesAboutReplays: boolean): void {
   );
 }
 
-/** Replaces all events of an entity by a base, as retention does. */
-async function deleteEvents(world: MemoryWorld, id: string, inRegions = regions): Promise<void> {
+/** Replaces all events of an entity by a base snapshot, as retention does. */
+async function compactEvents(world: MemoryWorld, id: string, inRegions = regions): Promise<void> {
   const entity = { type: 'likes', id };
   const shard = world.shardOf('likes', id);
   for (const database of inRegions.map((region) => world.databases.get(region)!)) {
     const state = decodeEntity(type, JSON.parse(database.entities.get(`likes/${id}`)!.state) as Json);
-    const base = canonicalText(encodeBase(type, { state, known: state.seen, untilMillis: 0 }));
+    const baseSnapshot = canonicalText(
+      encodeBaseSnapshot(type, { state, known: state.seen, untilMillis: 0 }),
+    );
     const change = {
       entity,
-      base,
+      baseSnapshot,
       events: state.events,
       eventsBefore: 0,
       upTo: state.seen,
       kept: [],
       untilMillis: 0,
     };
-    await new MemoryEventLog(database).deleteEvents({ shard, ownerEpoch: database.shard(shard).ownerEpoch }, [
-      change,
-    ]);
+    await new MemoryEventLog(database).compactEvents(
+      { shard, ownerEpoch: database.shard(shard).ownerEpoch },
+      [change],
+    );
   }
 }
 
-/** Rows, bases, checkpoints and events. */
+/** Rows, base snapshots, checkpoints and events. */
 function dataOf(world: MemoryWorld, region: string) {
-  const { entities, bases, checkpoints, shards } = world.databases.get(region)!.copy();
-  return { entities, bases, checkpoints, events: shards.map(({ events }) => events) };
+  const { entities, baseSnapshots, checkpoints, shards } = world.databases.get(region)!.copy();
+  return { entities, baseSnapshots, checkpoints, events: shards.map(({ events }) => events) };
 }
 
 describe('a verification', () => {
@@ -163,7 +166,7 @@ describe('a verification', () => {
       expect(await found(world, { ...shallow, type: 'likes', id })).toEqual({ [`eu ${id}`]: 'log' });
   });
 
-  it('names policies that depend on the order or are not pure, and a repair refuses the second', async () => {
+  it('names policies that depend on the order or are not pure, and a repair rejects the second', async () => {
     const types = faultyTypes();
     const world = await MemoryWorld.started({ regions, types });
     const writes = regions.flatMap((region) =>
@@ -180,7 +183,7 @@ describe('a verification', () => {
       ([name, cause]) => `${name.slice(3)} ${cause}`,
     );
     expect(new Set(named)).toEqual(new Set(['ordered order', 'impure impure']));
-    expect(await repair(world, '', { entity: { type: 'impure', id: 'impure' } })).toBe('refused');
+    expect(await repair(world, '', { entity: { type: 'impure', id: 'impure' } })).toBe('rejected');
   });
 
   it('finds a changed timestamp, which no value shows', async () => {
@@ -261,20 +264,20 @@ describe('a verification', () => {
     ]);
   });
 
-  it('takes deleted events for no damage, and names a damaged base', async () => {
+  it('takes compacted events for no damage, and names a damaged base snapshot', async () => {
     const world = await worldWith(['a', 'b'], { shards: 1 });
-    await deleteEvents(world, 'b');
+    await compactEvents(world, 'b');
     expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 2 });
-    damage(world, 'b', 'base and row changed');
+    damage(world, 'b', 'base snapshot and row changed');
     damage(world, 'a', 'event deleted');
     expect(await found(world, deep)).toEqual({ 'eu a': 'log', 'eu b': 'result' });
     for (const id of ['a', 'b']) expect(await repair(world, id)).toBe('repaired');
     expect(await found(world, deep)).toEqual({});
   });
 
-  it('names a changed event whose successor was deleted', async () => {
+  it('names a changed event whose successor was compacted', async () => {
     const world = await worldWith(['a', 'b'], { shards: 1 });
-    await deleteEvents(world, 'b');
+    await compactEvents(world, 'b');
     damage(world, 'a', 'event and hash changed');
     expect(await found(world, deep)).toEqual({ 'eu a': 'log' });
     expect(await repair(world, 'a')).toBe('repaired');
@@ -343,7 +346,7 @@ describe('a verification', () => {
     expect(await resultsOf(world)).toMatchObject({ last: { findings: 0 }, differences: { row: 1 } });
   });
 
-  it('refuses an unknown type, an id without a type, and a false position', async () => {
+  it('rejects an unknown type, an id without a type, and a false position', async () => {
     const world = await worldWith([]);
     const step = (request: Partial<VerificationRequest>) =>
       world.region('us').verify({ ...shallow, ...request });
@@ -359,7 +362,7 @@ describe('a repair', () => {
   it('rebuilds rows in the owner of their shard, and changes nothing in a dry run', async () => {
     const kinds = ['state changed', 'row unreadable', 'row deleted', 'event unreadable'] as const;
     const world = await worldWith([...kinds, 'sound'], { regionsWithTwoProcesses: ['eu'] });
-    const right = dataOf(world, 'eu');
+    const correct = dataOf(world, 'eu');
     const all = [...kinds, 'row added'] as const;
     for (const kind of all) damage(world, kind, kind, { earlier: rowOf(world, 'sound') });
     const damaged = dataOf(world, 'eu');
@@ -367,7 +370,7 @@ describe('a repair', () => {
     expect(dataOf(world, 'eu')).toEqual(damaged);
     for (const id of all) expect(await repair(world, id)).toBe('repaired');
     expect(await repair(world, 'sound')).toBe('sound');
-    expect(dataOf(world, 'eu').entities).toEqual(right.entities);
+    expect(dataOf(world, 'eu').entities).toEqual(correct.entities);
     expect(await found(world, deep)).toEqual({});
   });
 
@@ -398,7 +401,7 @@ describe('a repair', () => {
     },
   );
 
-  it('lets a stream continue that has stopped at a damaged event, although the row is right', async () => {
+  it('lets a stream continue that has stopped at a damaged event, although the row is correct', async () => {
     const world = await worldWith(['a']);
     world.links.isolate('ap', ['us', 'eu']);
     for (const region of ['ap', 'us']) await like(world, region, 'a', title(region));
@@ -452,7 +455,7 @@ describe('a repair', () => {
     expect([eu?.length, eu]).toEqual([1, us]);
   });
 
-  it('takes the copies of a retried command from the log, and replaces a damaged checkpoint', async () => {
+  it('takes the attempts of a retried command from the log, and replaces a damaged checkpoint', async () => {
     const world = await worldWith([], { limits: { checkpointEvents: 8 } });
     world.links.isolate('us', ['eu', 'ap']);
     const mutationId = world.newMutationId('us');
@@ -484,10 +487,10 @@ describe('a repair', () => {
     expect(await found(world, deep)).toEqual({});
   });
 
-  it('takes a base only if all other regions agree, or from the one that the operator names', async () => {
+  it('takes a base snapshot only if all other regions agree, or from the one that the operator names', async () => {
     const world = await worldWith(['a']);
-    await deleteEvents(world, 'a');
-    damage(world, 'a', 'base and row changed');
+    await compactEvents(world, 'a');
+    damage(world, 'a', 'base snapshot and row changed');
     world.changedResponses.set('ap', (_request, payload) =>
       Buffer.from(
         Buffer.from(payload)
@@ -495,55 +498,55 @@ describe('a repair', () => {
           .replace(/(untilMillis\\":)0/, '$15'),
       ),
     );
-    expect(await repair(world, 'a')).toBe('refused');
+    expect(await repair(world, 'a')).toBe('rejected');
     expect(await repair(world, 'a', { from: 'us' })).toBe('repaired');
     world.changedResponses.clear();
-    damage(world, 'a', 'base and row changed');
+    damage(world, 'a', 'base snapshot and row changed');
     expect(await repair(world, 'a')).toBe('repaired');
     expect(await found(world, deep)).toEqual({});
   });
 
-  it('takes the base of the others in place of a damaged event that they have deleted', async () => {
+  it('takes the base snapshot of the others in place of a damaged event that they have compacted', async () => {
     const world = await worldWith(['a']);
-    await deleteEvents(world, 'a', ['us', 'ap']);
+    await compactEvents(world, 'a', ['us', 'ap']);
     damage(world, 'a', 'event changed');
     damage(world, 'a', 'state changed');
     expect(await repair(world, 'a')).toBe('repaired');
     expect(await found(world, { ...deep, type: 'likes', id: 'a' })).toEqual({});
   });
 
-  it('takes no base that has erased values', async () => {
+  it('takes no base snapshot that has erased values', async () => {
     const world = await worldWith(['a']);
-    await deleteEvents(world, 'a');
+    await compactEvents(world, 'a');
     await like(world, 'us', 'a', { kind: 'erase', operations: [] });
     await world.converged();
-    const { bases } = world.databases.get('eu')!;
-    bases.set('likes/a', { ...bases.get('likes/a')!, state: 'unreadable' });
+    const { baseSnapshots } = world.databases.get('eu')!;
+    baseSnapshots.set('likes/a', { ...baseSnapshots.get('likes/a')!, state: 'unreadable' });
     expect(await found(world, deep)).toEqual({ 'eu a': 'result' });
-    expect(await repair(world, 'a')).toBe('refused');
+    expect(await repair(world, 'a')).toBe('rejected');
   });
 
-  it('keeps a right row if one region confirms the replay of a damaged base, and another one does not', async () => {
+  it('keeps a correct row if one region confirms the replay of a damaged base snapshot, and another one does not', async () => {
     const world = await worldWith(['a']);
-    await deleteEvents(world, 'a');
-    const right = rowOf(world, 'a');
-    for (const region of ['eu', 'ap']) damage(world, 'a', 'base and row changed', { region });
-    damage(world, 'a', 'earlier row', { earlier: right });
-    expect(await repair(world, 'a')).toBe('refused');
-    expect(rowOf(world, 'a')).toEqual(right);
+    await compactEvents(world, 'a');
+    const correct = rowOf(world, 'a');
+    for (const region of ['eu', 'ap']) damage(world, 'a', 'base snapshot and row changed', { region });
+    damage(world, 'a', 'earlier row', { earlier: correct });
+    expect(await repair(world, 'a')).toBe('rejected');
+    expect(rowOf(world, 'a')).toEqual(correct);
   });
 
-  it('changes no row for a region that sends false digests, events and bases', async () => {
-    const ids = ['based', 'lacking', 'sound'];
+  it('changes no row for a region that sends false digests, events and base snapshots', async () => {
+    const ids = ['based', 'incomplete', 'sound'];
     const world = await worldWith(ids);
-    await deleteEvents(world, 'based');
+    await compactEvents(world, 'based');
     // Only ap can offer this event.
-    for (const region of ['us', 'eu']) damage(world, 'lacking', 'event changed', { region });
+    for (const region of ['us', 'eu']) damage(world, 'incomplete', 'event changed', { region });
     const before = ['us', 'eu'].map((region) => dataOf(world, region));
     for (const liesAboutReplays of [false, true]) {
       lie(world, liesAboutReplays);
       const named = Object.keys(await found(world, deep)).filter((name) => !name.startsWith('ap'));
-      expect(named).toEqual(['eu lacking', 'us lacking']);
+      expect(named).toEqual(['eu incomplete', 'us incomplete']);
       for (const region of ['us', 'eu']) for (const id of ids) await repair(world, id, {}, region);
     }
     world.changedResponses.set('ap', (_request, payload) => {
@@ -555,11 +558,11 @@ describe('a repair', () => {
     expect(['us', 'eu'].map((region) => dataOf(world, region))).toEqual(before);
   });
 
-  it('is refused to another region', async () => {
+  it('is rejected if another region requests it', async () => {
     const world = await worldWith(['a']);
     const entity = { type: 'likes', id: 'a', shard: world.shardOf('likes', 'a') };
     const payload = encodeRequest(
-      { kind: 'rebuild', ...entity, baseBefore: testHashing.sha256OfText('') },
+      { kind: 'rebuild', ...entity, baseSnapshotBefore: testHashing.sha256OfText('') },
       testHashing,
     );
     const response = await world.run(world.region('eu').handlers.request('ap', payload));

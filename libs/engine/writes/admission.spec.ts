@@ -5,7 +5,7 @@ import { regionContext } from '@atoll/simulation/region-context.js';
 import { limitsDefault } from '../ports/limits.js';
 import { Admission } from './admission.js';
 
-const lifecycle = { refusal: undefined };
+const lifecycle = { rejection: undefined };
 
 const limits = {
   ...limitsDefault,
@@ -33,12 +33,12 @@ function createAdmission({
 const overloaded = expect.objectContaining({ code: 'overloaded', retryable: true });
 
 describe('admission of requests', () => {
-  it('refuses a request above the limit, and accepts the next one after another has ended', () => {
+  it('rejects a request above the limit, and accepts the next one after another has ended', () => {
     const { admission, telemetry } = createAdmission();
     const first = admission.admitRequest('read', 'shop');
     admission.admitRequest('write', 'shop');
     expect(() => admission.admitRequest('read', 'shop')).toThrow(overloaded);
-    expect(telemetry.counts.get('requests_refused_total')).toBe(1);
+    expect(telemetry.counts.get('requests_rejected_total')).toBe(1);
     first.end();
     first.end();
     admission.admitRequest('read', 'shop');
@@ -61,7 +61,7 @@ describe('admission of requests', () => {
     expect(admission.inProgress).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 });
   });
 
-  it('accepts another client while one has reached its share, and names the client that it refuses', () => {
+  it('accepts another client while one has reached its share, and names the client that it rejects', () => {
     const { admission } = createAdmission({ requestsMax: 80, requestBytesMax: 800 });
     const busy = Array.from({ length: 80 }, () => admission.admitRequest('read', 'busy'));
     for (const request of busy) request.addBytes(10);
@@ -88,7 +88,7 @@ describe('admission of requests', () => {
     admission.admitRequest('operate', 'b');
   });
 
-  it('refuses writes and accepts reads while the command queue is full', () => {
+  it('rejects writes and accepts reads while the command queue is full', () => {
     const { admission } = createAdmission({ hasRoom: false });
     expect(() => admission.admitRequest('write', 'shop')).toThrow(overloaded);
     admission.admitRequest('read', 'shop');
@@ -133,12 +133,12 @@ describe('admission of requests', () => {
     expect(expected).toEqual([0, 1, 2]);
   });
 
-  it('limits the commands in progress, and counts a refusal by the queue', () => {
+  it('limits the commands in progress, and counts a rejection by the queue', () => {
     const { admission, telemetry } = createAdmission();
     admission.beginCommand('shop');
     expect(() => admission.beginCommand('shop')).toThrow(overloaded);
     admission.endCommand('shop', new OperatingError('overloaded', 'the queue is full'));
-    expect(telemetry.counts.get('requests_refused_total')).toBe(2);
+    expect(telemetry.counts.get('requests_rejected_total')).toBe(2);
     expect(() => admission.beginCommand('shop')).not.toThrow();
   });
 });

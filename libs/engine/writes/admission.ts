@@ -7,13 +7,13 @@ import type { PreparedCommand } from '../shard/prepared-command.js';
 /** Reads and writes of clients, and requests of operators, which have a reserve of their own. */
 export type RequestClass = 'read' | 'write' | 'operate';
 
-/** The limit that a request would exceed; label of the metric `requests_refused_total`. */
+/** The limit that a request would exceed; label of the metric `requests_rejected_total`. */
 type ExceededLimit = 'requests' | 'bytes' | 'commands';
 
 export interface AdmissionParts {
   readonly workQueue: Pick<WorkQueue, 'hasRoom'>;
   /** While the region does not serve, only requests of operators are accepted. */
-  readonly lifecycle: { readonly refusal: OperatingError | undefined };
+  readonly lifecycle: { readonly rejection: OperatingError | undefined };
 }
 
 /** An accepted request, until it ends. */
@@ -72,20 +72,20 @@ export class Admission {
   }
 
   /**
-   * Accepts a request, or refuses it before any work is done for it.
+   * Accepts a request, or rejects it before any work is done for it.
    *
    * @param client name of the access token. Requests with the same name share the limits of one client.
    * @throws OperatingError overloaded, or why the region does not serve
    */
   admitRequest(kind: RequestClass, client: string): AdmittedRequest {
-    const reason = kind === 'operate' ? undefined : this.parts.lifecycle.refusal;
+    const reason = kind === 'operate' ? undefined : this.parts.lifecycle.rejection;
     if (reason) throw reason;
     const isWrite = kind === 'write';
     const { requests, bytes } = kind === 'operate' ? this.ofOperators : this.ofClients;
     // Rejects a write before its body is decoded, because rejecting must be far cheaper than executing.
     if (isWrite && !this.parts.workQueue.hasRoom(client, { ahead: this.expectedCommands(client) }))
-      throw this.refusal('commands', client);
-    if (!requests.take(client)) throw this.refusal('requests', client);
+      throw this.rejection('commands', client);
+    if (!requests.take(client)) throw this.rejection('requests', client);
     let countedBytes = 0;
     let isOpen = true;
     let isIncomplete = isWrite;
@@ -99,7 +99,7 @@ export class Admission {
     };
     const addBytes = (more: number): void => {
       if (!isOpen) return;
-      if (!bytes.take(client, more)) throw this.refusal('bytes', client);
+      if (!bytes.take(client, more)) throw this.rejection('bytes', client);
       countedBytes += more;
     };
     return {
@@ -130,7 +130,7 @@ export class Admission {
   beginCommand(client: string): void {
     // Commands that the process sends itself belong to no request.
     if (this.writeRequests > 0) this.average.commands += 1;
-    if (!this.commands.take(client)) throw this.refusal('commands', client);
+    if (!this.commands.take(client)) throw this.rejection('commands', client);
   }
 
   /**
@@ -150,7 +150,7 @@ export class Admission {
   endCommand(client: string, error?: unknown, heldBytes = 0): void {
     this.commandBytes.release(client, heldBytes);
     this.commands.release(client);
-    if (error instanceof OperatingError && error.code === 'overloaded') this.countRefusal('commands');
+    if (error instanceof OperatingError && error.code === 'overloaded') this.countRejection('commands');
   }
 
   /** Requests of clients, without those of operators, and all commands. */
@@ -182,13 +182,13 @@ export class Admission {
     average.commands /= 2;
   }
 
-  private refusal(exceeded: ExceededLimit, client: string): OperatingError {
-    this.countRefusal(exceeded);
+  private rejection(exceeded: ExceededLimit, client: string): OperatingError {
+    this.countRejection(exceeded);
     return new OperatingError('overloaded', details[exceeded](client));
   }
 
-  private countRefusal(reason: ExceededLimit): void {
-    this.context.telemetry.count('requests_refused_total', { reason });
+  private countRejection(reason: ExceededLimit): void {
+    this.context.telemetry.count('requests_rejected_total', { reason });
   }
 }
 

@@ -58,7 +58,7 @@ describe('a simple write', () => {
     expect(eu.admission.inProgress.commands).toBe(0);
   });
 
-  it('is refused above the limit of commands in progress, and frees its place when it ends', async () => {
+  it('is rejected above the limit of commands in progress, and frees its place when it ends', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'], limits: { commandsMax: 2 } });
     const eu = world.region('eu');
     const ids = ['a', 'b', 'c'];
@@ -125,7 +125,7 @@ it('counts commands by their outcome', async () => {
   ]);
 });
 
-it('a repeated batch of commands reads their outcomes with two statements per shard', async () => {
+it('a retried batch of commands reads their outcomes with two statements per shard', async () => {
   let statements = 0;
   const world = await MemoryWorld.started({
     regions: ['us'],

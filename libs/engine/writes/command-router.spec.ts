@@ -99,7 +99,7 @@ it('the event of a forwarded command names the caller', async () => {
 });
 
 describe('a strong write', () => {
-  it('keeps the reason of its refusal at the deadline, although an earlier attempt got no answer', async () => {
+  it('keeps the reason of its rejection at the deadline, although an earlier attempt got no answer', async () => {
     const world = await worldLedBy('eu');
     const mutationId = world.newMutationId('us');
     await world.run(world.region('us').submit(set('second', { mutationId }), wait));
@@ -116,7 +116,7 @@ describe('a strong write', () => {
     expect(await world.run(failure)).toMatchObject({ code: 'mutation_reused' });
   });
 
-  it('is refused by the leader in time, without an attempt in the last milliseconds', async () => {
+  it('is rejected by the leader in time, without an attempt in the last milliseconds', async () => {
     const world = await worldLedBy('us', { linkMillis: 1 });
     const note: Command = {
       entity: { type: 'note', id: 'n' },
@@ -140,7 +140,7 @@ describe('a strong write', () => {
     await world.run(undecided);
   });
 
-  it('reaches the new leader if the batch that refused it here ended the leadership', async () => {
+  it('reaches the new leader if the batch that rejected it here ended the leadership', async () => {
     const actors = new Set<string>();
     // The old leader receives the new term start before or after a notification of the new epoch.
     for (let laterMillis = 0; laterMillis < 250; laterMillis += 100) {

@@ -8,7 +8,7 @@ import { mayBeStored, unanswered } from '../executor/work-items.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { DecidedCommand } from '../protocol/command-codec.js';
-import { encodeRefusal, encodeResponse, type LocalMessage } from '../protocol/messages.js';
+import { encodeRejection, encodeResponse, type LocalMessage } from '../protocol/messages.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
@@ -62,7 +62,7 @@ export class CommandRouter {
     return this.decideWithRetries({ shard, command, deadlineMillis, isForwarded: false });
   }
 
-  /** Decides a command that another process of this region has forwarded. A refusal is in the response. */
+  /** Decides a command that another process of this region has forwarded. A rejection is in the response. */
   async handleForwarded({
     command,
     waitMillis,
@@ -75,12 +75,12 @@ export class CommandRouter {
       const outcome = await this.decideWithRetries({ shard, command, deadlineMillis, isForwarded: true });
       return encodeResponse({ kind: 'outcome', outcome }, hashing);
     } catch (error) {
-      if (error instanceof OperatingError) return encodeRefusal(error, hashing);
+      if (error instanceof OperatingError) return encodeRejection(error, hashing);
       throw error;
     }
   }
 
-  /** Repeats the decision until it succeeds, is refused for good, or the deadline passes. */
+  /** Retries the decision until it succeeds, is rejected for good, or the deadline passes. */
   private async decideWithRetries(routed: RoutedCommand): Promise<DecidedCommand> {
     const { clock } = this.context;
     const { command } = routed;
@@ -110,7 +110,7 @@ export class CommandRouter {
       });
     } catch (error) {
       if (!isInDoubt || !(error instanceof OperatingError)) throw error;
-      // An attempt got no answer, and may still be stored, although a later one was refused. An error that leaves this open, such
+      // An attempt got no answer, and may still be stored, although a later one was rejected. An error that leaves this open, such
       // as `mutation_reused`, stays as it is.
       const open = mayBeStored(error);
       throw open !== error && clock.monotonicMillis() >= lastAttemptAtMillis ? unanswered() : open;
@@ -151,7 +151,7 @@ export class CommandRouter {
       owners.refresh();
       return progress.next(Math.min(leftMillis, ownerPauseMillis));
     }
-    // Another process or region that refuses the command has already waited for what it lacks.
+    // Another process or region that rejects the command has already waited for what it is missing.
     if (destination === 'owner') return undefined;
     // If this process has lost the shard meanwhile, the next attempt goes to the new owner.
     const waiting = strongCommands.waitForLeader(error, [shard], leftMillis);

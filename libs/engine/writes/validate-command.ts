@@ -19,7 +19,7 @@ export interface CommandRules {
 }
 
 /**
- * Refuses what no client may send, whatever the state of the entities is. The batch checks the rest, because it needs
+ * Rejects what no client may send, whatever the state of the entities is. The batch checks the rest, because it needs
  * that state: values, permitted transitions, and mutation ids that were used before.
  *
  * @throws OperatingError unknown_type, too_large, invalid_value, unknown_operation, cross_partition, duplicate_entity
@@ -34,7 +34,7 @@ export function validateCommand(command: Command, rules: CommandRules): void {
     const at = internalOperationIndex(rules.types, part);
     if (at === undefined) continue;
     const detail = `clients cannot send the operation '${part.operations[at]?.op}': regions use it among themselves`;
-    throw refusal('unknown_operation', `${pathOf(command, index)}/operations/${at}/op`, detail);
+    throw rejection('unknown_operation', `${pathOf(command, index)}/operations/${at}/op`, detail);
   }
 }
 
@@ -49,7 +49,7 @@ export function validateForwarded(
   shard: number,
   rules: CommandRules & { readonly shards: number },
 ): void {
-  // An event in the wrong shard would be refused by every other region, and end the stream of this one.
+  // An event in the wrong shard would be rejected by every other region, and end the stream of this one.
   if (shardOfEntity(command.entity, rules) !== shard)
     throw new OperatingError('invalid_request', `${entityKey(command.entity)} is not in shard ${shard}`);
   validateParts(command, rules);
@@ -70,7 +70,7 @@ function validateParts(command: Command, { types, leasedWrites }: CommandRules):
     const isWithOthers = parts.length > 1 && leasedWrites.usesLease(part);
     if (!isWithOthers && !leasedWrites.mixesFields(part)) continue;
     const detail = 'a bounded counter with an escrow lease changes alone, or with others of its entity';
-    throw refusal('invalid_value', `${pathOf(command, index)}/operations`, detail);
+    throw rejection('invalid_value', `${pathOf(command, index)}/operations`, detail);
   }
   if (command.also) checkAtomicChange(parts, types);
 }
@@ -90,17 +90,18 @@ function checkAtomicChange(parts: readonly CommandPart[], types: EntityTypes): v
     const key = entityKey(entity);
     const earlier = indexes.get(key);
     if (earlier !== undefined)
-      throw refusal('duplicate_entity', path, `change ${earlier} already names ${key}`);
-    if (keys.size > 1) throw refusal('cross_partition', path, 'its partition key differs from the others');
+      throw rejection('duplicate_entity', path, `change ${earlier} already names ${key}`);
+    if (keys.size > 1) throw rejection('cross_partition', path, 'its partition key differs from the others');
     indexes.set(key, index);
   }
 }
 
 function partitionKeyOf({ type: name, id }: EntityRef, types: EntityTypes, path: string): string {
   const type = types.get(name);
-  if (!type) throw refusal('unknown_type', path, `there is no entity type ${name}`);
-  if (type.consistency !== 'strong') throw refusal('cross_partition', path, `${name} is not declared strong`);
-  if (!type.partitionBy) throw refusal('cross_partition', path, `${name} declares no partition key`);
+  if (!type) throw rejection('unknown_type', path, `there is no entity type ${name}`);
+  if (type.consistency !== 'strong')
+    throw rejection('cross_partition', path, `${name} is not declared strong`);
+  if (!type.partitionBy) throw rejection('cross_partition', path, `${name} declares no partition key`);
   return partitionKey(type.partitionBy, id);
 }
 
@@ -108,7 +109,7 @@ function partitionKeyOf({ type: name, id }: EntityRef, types: EntityTypes, path:
 const mutationIdAheadMillisMax = 3_600_000;
 
 /**
- * Refuses a mutation id whose record may have been deleted: the command could run twice. The batch refuses an id that was
+ * Rejects a mutation id whose record may have been deleted: the command could run twice. The batch rejects an id that was
  * used with another command (`mutation_reused`).
  *
  * @throws OperatingError invalid_mutation_id, mutation_expired
@@ -143,6 +144,6 @@ function pathOf({ also }: Command, index: number): string {
   return also ? `/changes/${index}` : '';
 }
 
-function refusal(code: FieldError['code'], path: string, detail: string): OperatingError {
+function rejection(code: FieldError['code'], path: string, detail: string): OperatingError {
   return new OperatingError(code, detail, { fields: [{ path, code, detail }] });
 }

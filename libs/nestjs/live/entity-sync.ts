@@ -19,12 +19,12 @@ import { whyInvalidChange, whyInvalidId } from './live-requests.js';
 import { noReadAccess, type Access } from './live-rules.js';
 import { policyOf } from './region-facts.js';
 
-/** No further change is started after this time. A page gives up its request after 10 s, and would send the same ones again. */
+/** No further change is started after this time. A browser gives up its request after 10 s, and would send the same ones again. */
 const workMillisMax = 7_000;
 /** Wait in the region. It leaves time to try another one. */
 const maxWaitMillis = 2_000;
 
-/** `pin`: all steps of one attempt use the same region. A session that continued in another one could lack the earlier changes. */
+/** `pin`: all steps of one attempt use the same region. A session that continued in another one could be missing the earlier changes. */
 interface Attempt {
   readonly region: RegionClient;
   readonly signal: AbortSignal;
@@ -38,7 +38,7 @@ interface Attempt {
   readonly written: Seen[];
 }
 
-type Refusal = Extract<SyncOutcome, { readonly refused: string }>;
+type RejectedOutcome = Extract<SyncOutcome, { readonly rejected: string }>;
 
 /** One `POST /sync`: reads the entity, executes the changes in order, and reads it again. ADR 0034 explains the rules in backticks. */
 export class EntitySync {
@@ -97,7 +97,7 @@ export class EntitySync {
     // `after`
     const isBehind = !covers(before.seen, after);
     const outcomes = isBehind ? [] : await this.executeAll(attempt);
-    // `tries`: the page would conclude that the changes without an outcome are not stored.
+    // `tries`: the browser would conclude that the changes without an outcome are not stored.
     if (outcomes.length < attempt.doubtfulCount) throw unavailable();
     const read = outcomes.length === 0 ? before : await this.read(attempt);
     const erasure = findErasure([after, ...attempt.written], read);
@@ -127,26 +127,29 @@ export class EntitySync {
       if (index > 0 && !isDoubtful && this.isLate) break;
       const outcome = (await this.check(change, attempt)) ?? (await this.execute(change, index, attempt));
       outcomes.push(isDoubtful ? afterUnansweredAttempt(outcome) : outcome);
-      // `stop`: otherwise a repeated request could store this change after the later ones.
+      // `stop`: otherwise a retried request could store this change after the later ones.
       if (!('dot' in outcome)) break;
     }
     return outcomes;
   }
 
   /** Runs directly before its change, so that a rule can read what the earlier changes have stored. */
-  private async check(change: SyncChange, { fields }: Attempt): Promise<Refusal | undefined> {
+  private async check(change: SyncChange, { fields }: Attempt): Promise<RejectedOutcome | undefined> {
     const { access, entity } = this;
-    const invalid = refusal('invalid_request', whyInvalidChange(change));
+    const invalid = rejection('invalid_request', whyInvalidChange(change));
     if (invalid) return invalid;
-    if (change.kind === 'delete') return refusal('permission_denied', await access.whyNotDelete(entity));
+    if (change.kind === 'delete') return rejection('permission_denied', await access.whyNotDelete(entity));
     for (const operation of change.operations) {
       const policy = policyOf(fields, operation.field);
       if (policy === undefined)
-        return refusal('unknown_field', `${entity.type} has no field '${operation.field}'.`);
+        return rejection('unknown_field', `${entity.type} has no field '${operation.field}'.`);
       if (policy === 'bounded-counter')
-        return refusal('permission_denied', `Only the service can change the units of '${operation.field}'.`);
-      const refused = refusal('permission_denied', await access.whyNotChange(entity, operation));
-      if (refused) return refused;
+        return rejection(
+          'permission_denied',
+          `Only the service can change the units of '${operation.field}'.`,
+        );
+      const rejected = rejection('permission_denied', await access.whyNotChange(entity, operation));
+      if (rejected) return rejected;
     }
     return undefined;
   }
@@ -154,7 +157,7 @@ export class EntitySync {
   /** @throws AtollError if another attempt may succeed */
   private async execute(change: SyncChange, index: number, attempt: Attempt): Promise<SyncOutcome> {
     // `observed`
-    if (!covers(attempt.seen, change.observed ?? {})) return { lacks: true };
+    if (!covers(attempt.seen, change.observed ?? {})) return { missingDependency: true };
     try {
       const { dot, seen, session } = await this.write(change, attempt);
       this.sentCount = Math.max(this.sentCount, index + 1);
@@ -169,8 +172,8 @@ export class EntitySync {
       const { code } = error;
       if (isAboutInput(error)) {
         // `relay`
-        const isLacking = code === 'precondition_failed' && isTextUpdate(change, attempt.fields);
-        return isLacking ? { lacks: true } : { refused: reasonOf(error), code };
+        const isDependencyMissing = code === 'precondition_failed' && isTextUpdate(change, attempt.fields);
+        return isDependencyMissing ? { missingDependency: true } : { rejected: reasonOf(error), code };
       }
       if (classifyFailure(error).mayHaveExecuted) this.sentCount = Math.max(this.sentCount, index + 1);
       if (error.retryable && !this.isLate) throw error;
@@ -182,7 +185,7 @@ export class EntitySync {
   private write({ key, kind, operations, observed }: SyncChange, { region, signal, session }: Attempt) {
     const { entity } = this;
     const content = [entity.type, entity.id, kind, operations, observed];
-    const mutationId = RequestIds.of({ key, person: this.request.person, content })?.idOf('live') ?? key;
+    const mutationId = RequestIds.of({ key, user: this.request.user, content })?.idOf('live') ?? key;
     const options = { mutationId, session, maxWaitMillis, signal };
     if (kind === 'delete') return region.remove(entity, options);
     const version = observed && encodeVersion(new Map(Object.entries(observed)));
@@ -198,7 +201,7 @@ export function seenOf(version: string): Seen {
   return Object.fromEntries(decodeVersion(version) ?? []);
 }
 
-/** `erased`. @param versions of which the page has values. An empty one has none */
+/** `erased`. @param versions of which the browser has values. An empty one has none */
 function findErasure(
   versions: readonly Seen[],
   { erasureVersion: id }: ListedEntity,
@@ -209,7 +212,7 @@ function findErasure(
   const reason = 'This was erased, together with the changes that were not saved.';
   return {
     erased,
-    refusal: { id, kind: 'update', operations: [], reason, code: 'erased', isUndecided: true },
+    rejection: { id, kind: 'update', operations: [], reason, code: 'erased', isUndecided: true },
   };
 }
 
@@ -220,14 +223,14 @@ function isTextUpdate({ kind, operations }: SyncChange, fields: FieldDescription
   );
 }
 
-function refusal(code: string, reason: string | undefined): Refusal | undefined {
-  return reason === undefined ? undefined : { refused: reason, code };
+function rejection(code: string, reason: string | undefined): RejectedOutcome | undefined {
+  return reason === undefined ? undefined : { rejected: reason, code };
 }
 
 /** `tries`: another region may have stored the change, so "not stored" would be wrong. */
 function afterUnansweredAttempt(outcome: SyncOutcome): SyncOutcome {
-  if ('refused' in outcome) return { ...outcome, isUndecided: true };
-  return 'lacks' in outcome ? { failed: 'not_caught_up' } : outcome;
+  if ('rejected' in outcome) return { ...outcome, isUndecided: true };
+  return 'missingDependency' in outcome ? { failed: 'not_caught_up' } : outcome;
 }
 
 function unavailable(cause?: AtollError): LiveError {

@@ -2,12 +2,12 @@ import type { AtollClient } from '@atoll/client';
 import type { Clock, Failover } from '@atoll/client/internal';
 import type { RegionFacts } from './region-facts.js';
 
-/** What all requests of pages to one process share. */
+/** What all requests of browsers to one process share. */
 export interface LiveContext {
   readonly atoll: AtollClient;
   readonly failover: Failover;
   readonly facts: RegionFacts;
   readonly clock: Clock;
-  /** Logs an error that the page does not get, and that a developer or operator has to correct. */
+  /** Logs an error that the browser does not get, and that a developer or operator has to correct. */
   readonly report: (error: unknown) => void;
 }

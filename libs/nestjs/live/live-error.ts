@@ -1,14 +1,14 @@
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
-import { RequestRefused, type AtollError } from '@atoll/client';
+import { RequestRejected, type AtollError } from '@atoll/client';
 
 const statuses = { invalid_request: 400, unauthenticated: 401, overloaded: 429, unavailable: 503 } as const;
 
-/** Ends a whole request of a page. Only after `unavailable` may some of its changes be stored. */
+/** Ends a whole request of a browser. Only after `unavailable` may some of its changes be stored. */
 export class LiveError extends Error {
   override readonly name = 'LiveError';
   readonly status: number;
 
-  /** @param message is sent to the page, and `cause` is not */
+  /** @param message is sent to the browser, and `cause` is not */
   constructor(
     readonly code: keyof typeof statuses,
     message: string,
@@ -29,11 +29,11 @@ const codesWithPublicDetail: ReadonlySet<string> = new Set([
   'too_large',
 ]);
 
-/** The text that a person may see of an error of the client. */
+/** The text that a user may see of an error of the client. */
 export function reasonOf(error: AtollError): string {
   if (codesWithPublicDetail.has(error.code))
-    return error instanceof RequestRefused ? error.problem.detail : error.message;
-  return `${errorCatalogue[error.code as keyof typeof errorCatalogue]?.title ?? 'The request is refused'}.`;
+    return error instanceof RequestRejected ? error.problem.detail : error.message;
+  return `${errorCatalogue[error.code as keyof typeof errorCatalogue]?.title ?? 'The request is rejected'}.`;
 }
 
 /** These errors end without a change of the input: when an operator has corrected a token or a release, or with a new session. */
@@ -48,7 +48,7 @@ const codesOfDeployment: ReadonlySet<string> = new Set([
   'unauthenticated',
 ]);
 
-/** Whether the same input fails again, so that the page has to give it up. */
+/** Whether the same input fails again, so that the browser has to give it up. */
 export function isAboutInput({ code, retryable }: AtollError): boolean {
   return !retryable && !codesOfDeployment.has(code);
 }

@@ -16,7 +16,7 @@ const seen = z.record(z.string(), z.int().positive());
 const entity = { type: z.string(), id: z.string() };
 
 const syncRequest = z.object({
-  person: z.string(),
+  user: z.string(),
   ...entity,
   after: seen,
   changes: z
@@ -34,7 +34,7 @@ const syncRequest = z.object({
 
 const watchRequest = z
   .object({
-    person: z.string(),
+    user: z.string(),
     entities: z.array(z.object(entity)),
     queries: z.array(z.looseObject({ type: z.string() })).default([]),
   })
@@ -54,22 +54,19 @@ const operations = z.object({
     .max(operationsMax),
 });
 
-/** @throws LiveError `invalid_request`; `unauthenticated` if the body names another person */
-export const readSyncRequest = (body: unknown, person: string): SyncRequest =>
-  read(syncRequest, body, person) as SyncRequest;
+/** @throws LiveError `invalid_request`; `unauthenticated` if the body names another user */
+export const readSyncRequest = (body: unknown, user: string): SyncRequest =>
+  read(syncRequest, body, user) as SyncRequest;
 
 /** @throws as `readSyncRequest` */
-export const readWatchRequest = (body: unknown, person: string): Required<WatchRequest> =>
-  read(watchRequest, body, person) as Required<WatchRequest>;
+export const readWatchRequest = (body: unknown, user: string): Required<WatchRequest> =>
+  read(watchRequest, body, user) as Required<WatchRequest>;
 
-function read(schema: z.ZodType<{ readonly person: string }>, body: unknown, person: string): unknown {
+function read(schema: z.ZodType<{ readonly user: string }>, body: unknown, user: string): unknown {
   const { data, error } = schema.safeParse(body);
   if (error) throw new LiveError('invalid_request', describe(error));
-  if (data.person !== person)
-    throw new LiveError(
-      'unauthenticated',
-      'The page belongs to another person than the one who is signed in.',
-    );
+  if (data.user !== user)
+    throw new LiveError('unauthenticated', 'This tab belongs to another user than the one who is signed in.');
   return data;
 }
 
@@ -96,8 +93,8 @@ function whyInvalidJson(json: unknown, depth = 1): string | undefined {
   if (typeof json !== 'object' || json === null) return undefined;
   if (depth > jsonDepthMax) return `JSON may nest ${jsonDepthMax} levels deep.`;
   if (Object.hasOwn(json, '__proto__')) return 'The key __proto__ is not allowed.';
-  for (const member of Object.values(json)) {
-    const reason = whyInvalidJson(member, depth + 1);
+  for (const property of Object.values(json)) {
+    const reason = whyInvalidJson(property, depth + 1);
     if (reason !== undefined) return reason;
   }
   return undefined;

@@ -73,20 +73,20 @@ export class LiveRoutes implements BeforeApplicationShutdown {
     await Promise.allSettled(this.sending);
   }
 
-  /** Created on demand: the tests of an application without pages may replace the client with any object. */
+  /** Created on demand: the tests of an application without live objects may replace the client with any object. */
   private get service(): LiveService {
     const report = (error: unknown): void => this.report(error);
     return (this.started ??= new LiveService({ atoll: this.atoll, report }));
   }
 
   private callerOf(rules: object, request: LiveRequest): Caller {
-    // A form of another site can send other types, with the cookies of the person.
+    // A form of another site can send other types, with the cookies of the user.
     if (!/^application\/json\s*(;|$)/i.test(request.headers['content-type'] ?? ''))
       throw new LiveError('invalid_request', 'The body must have the type application/json.');
-    const person: unknown = this.options.person(request);
-    if ((typeof person !== 'string' && typeof person !== 'number') || person === '')
+    const user: unknown = this.options.user(request);
+    if ((typeof user !== 'string' && typeof user !== 'number') || user === '')
       throw new LiveError('unauthenticated', 'Nobody is signed in.');
-    return { rules, person: String(person), request };
+    return { rules, user: String(user), request };
   }
 
   private replyWithError(response: LiveResponse, error: unknown): void {
@@ -101,7 +101,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
   private report(reported: unknown): void {
     const error = reported instanceof LiveError ? reported.cause : reported;
     this.logger.error(
-      `a request of a page has failed: ${String(error)}`,
+      `a request of a browser has failed: ${String(error)}`,
       (error as Error | undefined)?.stack,
     );
   }
@@ -110,7 +110,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
 /** Takes the next event when the connection has room for it. Resolves when the response has ended. */
 async function send(stream: WatchStream, wrapper: LiveResponse): Promise<void> {
   const response = wrapper.raw ?? (wrapper as ServerResponse);
-  // The page may have left while guards and rules ran.
+  // The browser may have left while guards and rules ran.
   if (response.destroyed) return stream.end();
   const closed = new Promise((resolve) => response.once('close', resolve));
   let resume = (): void => undefined;

@@ -3,13 +3,13 @@ import type { ListQuery } from '@atoll/client/internal';
 import type { Atoll, EntityOperation, IndexName, IndexWhere } from '@atoll/schema';
 import { LiveError } from './live-error.js';
 
-/** Only `true` allows. A string is the reason that the person sees. */
+/** Only `true` allows. A string is the reason that the user sees. */
 type Verdict = boolean | string | undefined;
 type Rule<Input> = (input: Sender & Input) => Verdict | Promise<Verdict>;
 
 interface Sender {
-  /** What the option `person` of `AtollModule` returns, as a string. */
-  readonly person: string;
+  /** What the option `user` of `AtollModule` returns, as a string. */
+  readonly user: string;
   /** The HTTP request, with what the guards have added to it. */
   // Only the application knows the type of its requests.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any
@@ -17,9 +17,9 @@ interface Sender {
 }
 
 interface TypeRules<Operation, Query> {
-  /** Allows the person to see all fields of the entity, and when it changes. */
+  /** Allows the user to see all fields of the entity, and when it changes. */
   readonly read?: Rule<{ readonly id: string }>;
-  /** Asked for each operation, after `read`. The field exists; the region checks the other members afterwards. */
+  /** Asked for each operation, after `read`. The field exists; the region checks the other properties afterwards. */
   readonly change?: Rule<{ readonly id: string; readonly operation: Operation }>;
   /** Asked after `read`. */
   readonly delete?: Rule<{ readonly id: string }>;
@@ -33,22 +33,22 @@ type QueryOf<E> = {
 
 type AnyTypeRules = TypeRules<FieldOperation, Required<Pick<ListQuery, 'index' | 'where'>>>;
 
-/** What pages may do, by entity type. A missing type or rule refuses. `D` is the type of the declaration. */
-export type LiveRules<D = unknown> =
-  D extends Atoll<infer E>
+/** What browsers may do, by entity type. Without a type or rule, the request is rejected. `S` is the type of the schema. */
+export type LiveRules<S = unknown> =
+  S extends Atoll<infer E>
     ? { readonly [T in keyof E]?: TypeRules<EntityOperation<E[T]>, QueryOf<E[T]>> }
     : Readonly<Record<string, AnyTypeRules>>;
 
 /** The authenticated sender of a request, and the rules that apply to it. */
 export interface Caller extends Sender {
-  /** `LiveRules` of any declaration. */
+  /** `LiveRules` of any schema. */
   readonly rules: object;
 }
 
 export const noReadAccess = 'You may not see this.';
 
 /**
- * Asks the rules for one request. Each method returns the reason of a refusal, or `undefined` if the rule allows.
+ * Asks the rules for one request. Each method returns the reason of a rejection, or `undefined` if the rule allows.
  *
  * @throws LiveError `unavailable` if a rule throws
  */
@@ -78,10 +78,10 @@ export class Access {
     reasonDefault: string,
     rule: (rules: AnyTypeRules, sender: Sender) => Verdict | Promise<Verdict>,
   ): Promise<string | undefined> {
-    const { rules, person, request } = this.caller;
+    const { rules, user, request } = this.caller;
     const ofType = Object.hasOwn(rules, type) ? (rules as LiveRules)[type] : undefined;
     try {
-      const verdict = ofType && (await rule(ofType, { person, request }));
+      const verdict = ofType && (await rule(ofType, { user, request }));
       if (verdict === true) return undefined;
       return typeof verdict === 'string' && verdict !== '' ? verdict : reasonDefault;
     } catch (cause) {

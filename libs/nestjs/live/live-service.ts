@@ -9,14 +9,14 @@ import { RegionFacts } from './region-facts.js';
 import { WatchStream } from './watch-stream.js';
 import { WatchedTypes } from './watched-types.js';
 
-const streamsPerPersonMax = 16;
+const streamsPerUserMax = 16;
 
 interface LiveServiceOptions extends Pick<LiveContext, 'report'> {
-  /** An `AtollClient` of any declaration. */
+  /** An `AtollClient` of any schema. */
   readonly atoll: object;
 }
 
-/** Answers the requests of pages, without HTTP. A process has one. It stores nothing, so any process can answer any request. */
+/** Answers the requests of browsers, without HTTP. A process has one. It stores nothing, so any process can answer any request. */
 export class LiveService {
   private readonly context: LiveContext;
   private readonly types: WatchedTypes;
@@ -32,22 +32,22 @@ export class LiveService {
 
   /** @param body a `SyncRequest`, not checked yet @throws LiveError */
   async sync(caller: Caller, body: unknown): Promise<SyncResponse> {
-    return new EntitySync(this.context, new Access(caller), readSyncRequest(body, caller.person)).run();
+    return new EntitySync(this.context, new Access(caller), readSyncRequest(body, caller.user)).run();
   }
 
   /** @param body a `WatchRequest`, not checked yet @throws LiveError */
   async watch(caller: Caller, body: unknown): Promise<WatchStream> {
-    const { person } = caller;
-    const request = readWatchRequest(body, person);
+    const { user } = caller;
+    const request = readWatchRequest(body, user);
     if (this.isClosed) throw new LiveError('unavailable', 'The service is stopping. Send the request again.');
-    const ofPerson = this.streams.get(person) ?? new Set();
-    if (ofPerson.size >= streamsPerPersonMax)
-      throw new LiveError('overloaded', `A person can have ${streamsPerPersonMax} streams. Close some tabs.`);
+    const ofUser = this.streams.get(user) ?? new Set();
+    if (ofUser.size >= streamsPerUserMax)
+      throw new LiveError('overloaded', `A user can have ${streamsPerUserMax} streams. Close some tabs.`);
     const stream = new WatchStream(this.context, this.types, new Access(caller));
-    this.streams.set(person, ofPerson.add(stream));
+    this.streams.set(user, ofUser.add(stream));
     stream.onEnd(() => {
-      ofPerson.delete(stream);
-      if (ofPerson.size === 0) this.streams.delete(person);
+      ofUser.delete(stream);
+      if (ofUser.size === 0) this.streams.delete(user);
     });
     try {
       await stream.start(request);
@@ -58,9 +58,9 @@ export class LiveService {
     }
   }
 
-  /** Ends all streams, and refuses new ones. */
+  /** Ends all streams, and rejects new ones. */
   close(): void {
     this.isClosed = true;
-    for (const ofPerson of this.streams.values()) for (const stream of ofPerson) stream.end();
+    for (const ofUser of this.streams.values()) for (const stream of ofUser) stream.end();
   }
 }

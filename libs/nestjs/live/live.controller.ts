@@ -3,11 +3,11 @@ import { LiveRoutes, type LiveRequest, type LiveResponse } from './live-routes.j
 import type { LiveRules } from './live-rules.js';
 
 /**
- * The two routes that `@atoll/client/live` uses. Extend it, add `@Controller('live')` and your guards, and define `rules`. `D` is
- * the type of the declaration. See docs/guides/browsers.md.
+ * The two routes that `@atoll/client/live` uses. Extend it, add `@Controller('live')` and your guards, and define `rules`. `S` is
+ * the type of the schema. See docs/guides/browsers.md.
  */
-export abstract class LiveController<D = unknown> {
-  abstract readonly rules: LiveRules<D>;
+export abstract class LiveController<S = unknown> {
+  abstract readonly rules: LiveRules<S>;
 
   /** A property, so that a subclass can have a constructor of its own. */
   @Inject(LiveRoutes) private readonly liveRoutes!: LiveRoutes;

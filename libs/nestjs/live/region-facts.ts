@@ -19,7 +19,7 @@ interface Probe {
   readonly completeMillis: Promise<number | null>;
 }
 
-/** The types and the staleness of each region. They are cached, so that more pages cause no more requests for them. */
+/** The types and the staleness of each region. They are cached, so that more browsers cause no more requests for them. */
 export class RegionFacts {
   private readonly types = new Map<RegionClient, Types>();
   private readonly probes = new Map<RegionClient, Probe>();
@@ -27,9 +27,9 @@ export class RegionFacts {
   constructor(private readonly clock: Clock) {}
 
   /**
-   * The fields of a type, as pages get them; `undefined` if the region has no such type.
+   * The fields of a type, as browsers get them; `undefined` if the region has no such type.
    *
-   * @param expected if the cache lacks one of these fields, the region is asked: it may have a new release
+   * @param expected if the cache does not have one of these fields, the region is asked: it may have a new release
    * @throws AtollError
    */
   async fieldsOf(
@@ -42,7 +42,7 @@ export class RegionFacts {
     return (await this.loadTypes(region, signal)).fields.get(type);
   }
 
-  /** Upper bound on the age of changes that the region lacks, in milliseconds; `null` if it is unknown. */
+  /** Upper bound on the age of changes that the region is missing, in milliseconds; `null` if it is unknown. */
   async stalenessOf(region: RegionClient): Promise<number | null> {
     const { clock } = this;
     let probe = this.probes.get(region);
@@ -77,23 +77,23 @@ export class RegionFacts {
 
   private async loadTypes(region: RegionClient, signal?: AbortSignal): Promise<Types> {
     const described = await region.types({ signal });
-    const fields = new Map(described.map((type) => [type.name, fieldsForPages(type)]));
+    const fields = new Map(described.map((type) => [type.name, fieldsForBrowsers(type)]));
     const types = { sinceMillis: this.clock.monotonicMillis(), fields };
     this.types.set(region, types);
     return types;
   }
 }
 
-/** Without the names of regions, and without schemas, which each response would repeat. */
-function fieldsForPages({ fields }: EntityTypeDescription): FieldDescriptions {
-  const withoutSchema = (policy: Json): Json => {
+/** Without the names of regions, and without value schemas, which each response would repeat. */
+function fieldsForBrowsers({ fields }: EntityTypeDescription): FieldDescriptions {
+  const withoutValueSchema = (policy: Json): Json => {
     const { schema: _schema, of, ...rest } = policy as JsonObject;
-    return of === undefined ? rest : { ...rest, of: withoutSchema(of) };
+    return of === undefined ? rest : { ...rest, of: withoutValueSchema(of) };
   };
   return Object.fromEntries(
     Object.entries(fields).map(([name, { policy, fallback }]) => [
       name,
-      { policy: withoutSchema(policy), fallback },
+      { policy: withoutValueSchema(policy), fallback },
     ]),
   );
 }

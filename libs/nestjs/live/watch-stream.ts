@@ -5,7 +5,7 @@ import {
   heartbeatMillis,
   type ListQuery,
   type ListRow,
-  type Notice,
+  type VersionNotification,
   type RegionClient,
   type WatchEvent,
   type WatchRequest,
@@ -17,7 +17,7 @@ import { whyInvalidId, whyInvalidQuery } from './live-requests.js';
 import { noReadAccess, type Access } from './live-rules.js';
 import type { WatchedTypes } from './watched-types.js';
 
-/** The page then opens the next stream, for which guards and rules run again. */
+/** The browser then opens the next stream, for which guards and rules run again. */
 const streamMillis = 60_000;
 
 /**
@@ -44,7 +44,7 @@ export class WatchStream implements AsyncIterable<WatchEvent> {
   /** @throws LiveError if a rule throws */
   async start({ entities, queries }: Required<WatchRequest>): Promise<void> {
     const { access } = this;
-    // Before the rules: one that never answers must not keep one of the person's streams for ever.
+    // Before the rules: one that never answers must not keep one of the user's streams for ever.
     this.onEnd(this.context.clock.after(streamMillis, () => this.end()));
     const [ofEntities, ofQueries] = await Promise.all([
       Promise.all(entities.map(async (entity) => whyInvalidId(entity.id) ?? access.whyNotRead(entity))),
@@ -112,17 +112,17 @@ export class WatchStream implements AsyncIterable<WatchEvent> {
     this.end();
   }
 
-  /** Resolves with the region of the feed when each entity has its first notice; with no region if there is no such type. */
+  /** Resolves with the region of the feed when each entity has its first notification; with no region if there is no such type. */
   private watch(type: string, ids: readonly string[]): Promise<RegionClient | undefined> {
     return new Promise((resolve) => {
       const announce = async (region: RegionClient): Promise<void> => {
-        for (const entity of await this.read(region, type, ids)) this.notice(entity);
+        for (const entity of await this.read(region, type, ids)) this.notifyVersion(entity);
         resolve(region);
       };
       const leave = this.types.watch(type, {
         ids,
         onOpen: (region) => void announce(region).catch((error: unknown) => this.fail(error)),
-        onNotice: (notice) => this.notice(notice),
+        onChangeNotification: (notification) => this.notifyVersion(notification),
         onEnd: (error) => {
           if (!(error instanceof AtollError) || error.code !== 'unknown_type') return this.fail(error);
           for (const id of ids) this.put({ type, id, denied: noReadAccess });
@@ -135,7 +135,11 @@ export class WatchStream implements AsyncIterable<WatchEvent> {
   }
 
   /** Only the versions, so that the values of the first half need no memory while the second is read. */
-  private async read(region: RegionClient, type: string, ids: readonly string[]): Promise<readonly Notice[]> {
+  private async read(
+    region: RegionClient,
+    type: string,
+    ids: readonly string[],
+  ): Promise<readonly VersionNotification[]> {
     try {
       const { entities } = await region.readMany(type, ids, { signal: this.ending.signal });
       return entities.map(({ id, seen }) => ({ type, id, seen }));
@@ -147,9 +151,11 @@ export class WatchStream implements AsyncIterable<WatchEvent> {
     }
   }
 
-  /** The first read of an entity can be older than a notice that has arrived meanwhile. */
-  private notice({ type, id, seen }: EntityRef & Pick<ListedEntity, 'seen'>): void {
-    const newest = { ...(this.waiting.get(subjectOf({ type, id, seen })) as Notice | undefined)?.seen };
+  /** The first read of an entity can be older than a notification that has arrived meanwhile. */
+  private notifyVersion({ type, id, seen }: EntityRef & Pick<ListedEntity, 'seen'>): void {
+    const newest = {
+      ...(this.waiting.get(subjectOf({ type, id, seen })) as VersionNotification | undefined)?.seen,
+    };
     for (const [actor, seq] of Object.entries(seen)) newest[actor] = Math.max(seq, newest[actor] ?? 0);
     this.put({ type, id, seen: newest });
   }
@@ -183,8 +189,8 @@ export class WatchStream implements AsyncIterable<WatchEvent> {
   }
 
   /**
-   * Sends a heartbeat as soon as the staleness is known, or without it when the next one is due. It follows the first notices:
-   * otherwise a page would call an old value fresh.
+   * Sends a heartbeat as soon as the staleness is known, or without it when the next one is due. It follows the first notifications:
+   * otherwise a browser would call an old value fresh.
    */
   private beat(feedRegions: Promise<readonly (RegionClient | undefined)[]>): void {
     const { clock, failover, facts } = this.context;

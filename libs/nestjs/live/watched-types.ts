@@ -1,12 +1,12 @@
-import type { Notice } from '@atoll/api/types.js';
+import type { ChangeNotification } from '@atoll/api/types.js';
 import type { RegionClient, SharedFeeds } from '@atoll/client/internal';
 
 export interface TypeWatcher {
   readonly ids: readonly string[];
-  /** Each change that this region applies from now on has a notice. Called again, with the same region, after a gap. */
+  /** Each change that this region applies from now on has a notification. Called again, with the same region, after a gap. */
   onOpen(region: RegionClient): void;
-  onNotice(notice: Notice): void;
-  /** No further notice comes. The watcher must leave. @param error why a region has refused the feed */
+  onChangeNotification(notification: ChangeNotification): void;
+  /** No further notification comes. The watcher must leave. @param error why a region has rejected the feed */
   onEnd(error?: unknown): void;
 }
 
@@ -17,7 +17,7 @@ interface WatchedType {
   leaveFeed?: () => void;
 }
 
-/** Passes each notice to the watchers of its entity. The work for a notice does not grow with the number of other watchers. */
+/** Passes each notification to the watchers of its entity. The work for a notification does not grow with the number of other watchers. */
 export class WatchedTypes {
   private readonly types = new Map<string, WatchedType>();
 
@@ -52,10 +52,11 @@ export class WatchedTypes {
         watched.region = region;
         for (const watcher of watched.watchers) watcher.onOpen(region);
       },
-      onNotice(notice) {
-        for (const watcher of watched.byId.get(notice.id) ?? []) watcher.onNotice(notice);
+      onChangeNotification(notification) {
+        for (const watcher of watched.byId.get(notification.id) ?? [])
+          watcher.onChangeNotification(notification);
       },
-      // The next connection does not send the changes in between, and may lead to a region that lacks earlier ones.
+      // The next connection does not send the changes in between, and may lead to a region that is missing earlier ones.
       onClose: () => watched.region && onEnd(),
       onEnd,
     });

@@ -25,7 +25,7 @@ export class AcknowledgedVersions {
     ]);
   }
 
-  /** Whether a read that was sent at this time lacks a write that had been acknowledged before. */
+  /** Whether a read that was sent at this time is missing a write that had been acknowledged before. */
   isStale(read: Versioned, sentMillis: number): boolean {
     const before = this.byEntity.get(keyOf(read))?.findLast(({ atMillis }) => atMillis <= sentMillis);
     return before !== undefined && !covers(vectorOf(read), before.seen);

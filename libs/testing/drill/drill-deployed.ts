@@ -5,7 +5,7 @@ import { identify } from '@atoll/devstack/processes/processes.js';
 import { connectRegions, type ConnectedAtoll } from '../connected-atoll.js';
 import {
   checkPlan,
-  DrillRefused,
+  DrillRejected,
   pathOf,
   rehearse,
   writeReport,
@@ -16,37 +16,37 @@ import {
 import { PendingReverts, type Fault } from './pending-reverts.js';
 import type { DrillReport } from './report.js';
 
-type DeployedStep<D, Region extends string> =
-  Fault | ((atoll: ConnectedAtoll<D, Region>) => Promise<unknown>);
+type DeployedStep<S, Region extends string> =
+  Fault | ((atoll: ConnectedAtoll<S, Region>) => Promise<unknown>);
 
-export interface DeployedDrillPlan<D, Region extends string> extends Omit<
-  Rehearsal<D, ConnectedAtoll<D, Region>>,
+export interface DeployedDrillPlan<S, Region extends string> extends Omit<
+  Rehearsal<S, ConnectedAtoll<S, Region>>,
   'steps'
 > {
   /** The base URL of each region. */
   readonly regions: Readonly<Record<Region, string>>;
   /** The admin address of each region, which also leads to processes that are not ready. Default: `regions`. */
   readonly adminRegions?: Readonly<Record<Region, string>>;
-  /** `ATOLL_SYSTEM` of the regions. The drill does not begin if an address leads to another system or region. */
-  readonly system?: string | undefined;
+  /** `ATOLL_DEPLOYMENT` of the regions. The drill does not begin if an address leads to another deployment or region. */
+  readonly deployment?: string | undefined;
   /** An access token with the role `admin`. */
   readonly token?: string | undefined;
   /**
    * What happens, in this order: planned operations of Atoll, and faults, which are your own commands. After the last step each
    * fault is ended in a step of its own, the latest first.
    */
-  readonly steps: Readonly<Record<string, DeployedStep<D, Region>>>;
+  readonly steps: Readonly<Record<string, DeployedStep<S, Region>>>;
 }
 
 /**
- * Rehearses a fault on a deployed system: default export of a file for `atoll drill run`.
+ * Rehearses a fault on a real deployment: default export of a file for `atoll drill run`.
  *
  * The commands that end its faults also run if a step fails, if the drill is interrupted, and when it starts again after it was
  * killed.
  */
-export function drillDeployed<D = unknown, Region extends string = string>(
+export function drillDeployed<S = unknown, Region extends string = string>(
   name: string,
-  plan: DeployedDrillPlan<D, Region>,
+  plan: DeployedDrillPlan<S, Region>,
 ): Pick<Drill, 'name' | 'run'> {
   checkPlan(
     plan,
@@ -71,7 +71,7 @@ function isFault(step: unknown): boolean {
   return typeof run === 'string' && typeof revert === 'string';
 }
 
-/** A second run of the same drill would end the faults of the first. @throws DrillRefused */
+/** A second run of the same drill would end the faults of the first. @throws DrillRejected */
 function lockDrill(name: string, run: DrillRun): () => void {
   mkdirSync(run.reports, { recursive: true });
   const holder = identify(process.pid);
@@ -81,7 +81,7 @@ function lockDrill(name: string, run: DrillRun): () => void {
   });
   if (lock.kind === 'held') {
     const pid = lock.by?.holders[0]?.pid;
-    throw new DrillRefused([`it already runs${pid === undefined ? '' : `, as process ${pid}`}`]);
+    throw new DrillRejected([`it already runs${pid === undefined ? '' : `, as process ${pid}`}`]);
   }
   const release = (): void => {
     process.off('exit', release);
@@ -92,8 +92,8 @@ function lockDrill(name: string, run: DrillRun): () => void {
   return release;
 }
 
-async function runLocked<D, Region extends string>(
-  { name, plan }: { readonly name: string; readonly plan: DeployedDrillPlan<D, Region> },
+async function runLocked<S, Region extends string>(
+  { name, plan }: { readonly name: string; readonly plan: DeployedDrillPlan<S, Region> },
   run: DrillRun,
 ): Promise<DrillReport> {
   const faults = await PendingReverts.open(`${pathOf(name, run)}.reverts.json`, run.say);
@@ -101,9 +101,9 @@ async function runLocked<D, Region extends string>(
   await faults.endAll();
   const signals = endAtSignals(faults, (line) => run.say(`${name}: ${line}`));
   const { regions, adminRegions = regions, token } = plan;
-  const { atoll, checkAddresses, close } = connectRegions<D, Region>(
+  const { atoll, checkAddresses, close } = connectRegions<S, Region>(
     { regions, adminRegions, token },
-    plan.system,
+    plan.deployment,
   );
   try {
     await checkAddresses();
@@ -117,11 +117,11 @@ async function runLocked<D, Region extends string>(
   }
 }
 
-function stepsOf<D, Region extends string>(
-  { steps }: DeployedDrillPlan<D, Region>,
+function stepsOf<S, Region extends string>(
+  { steps }: DeployedDrillPlan<S, Region>,
   faults: PendingReverts,
-): Rehearsal<D, ConnectedAtoll<D, Region>>['steps'] {
-  const given = Object.entries<DeployedStep<D, Region>>(steps);
+): Rehearsal<S, ConnectedAtoll<S, Region>>['steps'] {
+  const given = Object.entries<DeployedStep<S, Region>>(steps);
   const ends = given.filter(([, step]) => typeof step !== 'function').toReversed();
   return Object.fromEntries([
     ...given.map(

@@ -12,7 +12,7 @@ import { findNonLinearizable } from './linearizability.js';
 import { Load, type Operation } from './load.js';
 import { findLostWrites, findWritesAtRisk, type WriteAtRisk } from './lost-writes.js';
 import { measure, measureOperations, timelineOf, type Period } from './measure.js';
-import { renderReport } from './report-page.js';
+import { renderReport } from './report-html.js';
 import {
   checkExpectations,
   compare,
@@ -26,11 +26,11 @@ import {
 type DefaultRegion = 'us' | 'eu' | 'ap';
 
 /** A load, what happens meanwhile, and what is expected. `Atoll` is what the steps can do. */
-export interface Rehearsal<D, Atoll> {
+export interface Rehearsal<S, Atoll> {
   /** Requests per second, at most 500. They come from clients near each region in turn. */
   readonly perSecond: number;
   /** One operation, or several by name, which take turns. The report has their numbers one by one. */
-  readonly load: Operation<D> | Readonly<Record<string, Operation<D>>>;
+  readonly load: Operation<S> | Readonly<Record<string, Operation<S>>>;
   /** Runs before the load, for example to put the goods into stock that it sells. The load begins when every region has the data. */
   readonly prepare?: (atoll: Atoll) => Promise<unknown>;
   /** What happens, in this order. The last step must leave all regions running and connected. */
@@ -41,27 +41,27 @@ export interface Rehearsal<D, Atoll> {
   readonly expect: Expectations;
 }
 
-export interface DrillPlan<D, Region extends string = DefaultRegion>
-  extends Rehearsal<D, TestAtoll<D, Region>>, Omit<StartOptions<Region>, 'onProgress'> {}
+export interface DrillPlan<S, Region extends string = DefaultRegion>
+  extends Rehearsal<S, TestAtoll<S, Region>>, Omit<StartOptions<Region>, 'onProgress'> {}
 
 export interface DrillRun {
-  /** Directory for the report, as JSON and as a page. */
+  /** Directory for the report, as JSON and as HTML. */
   readonly reports: string;
-  /** Called with each line for people. */
+  /** Called with each line of progress. */
   readonly say: (line: string) => void;
 }
 
 /** A drill, for `atoll drill run`. */
-export interface Drill<D = unknown, Region extends string = DefaultRegion> {
+export interface Drill<S = unknown, Region extends string = DefaultRegion> {
   readonly name: string;
-  readonly plan: DrillPlan<D, Region>;
-  /** Starts regions, runs the drill, and stops them. @throws DrillRefused, StartFailed */
+  readonly plan: DrillPlan<S, Region>;
+  /** Starts regions, runs the drill, and stops them. @throws DrillRejected, StartFailed */
   run(run: DrillRun): Promise<DrillReport>;
 }
 
-/** The drill has not begun, because the system does not work without any fault. */
-export class DrillRefused extends Error {
-  override readonly name = 'DrillRefused';
+/** The drill has not begun, because the deployment does not work without any fault. */
+export class DrillRejected extends Error {
+  override readonly name = 'DrillRejected';
   /** Of the command line: a precondition does not hold. */
   readonly exitCode = 4;
 
@@ -73,10 +73,10 @@ export class DrillRefused extends Error {
 const perSecondMax = 500;
 
 /** Rehearses a fault: default export of a file for `atoll drill run`. */
-export function drill<D = unknown, Region extends string = DefaultRegion>(
+export function drill<S = unknown, Region extends string = DefaultRegion>(
   name: string,
-  plan: DrillPlan<D, Region>,
-): Drill<D, Region> {
+  plan: DrillPlan<S, Region>,
+): Drill<S, Region> {
   checkPlan(plan, (step) => typeof step === 'function', 'a function');
   return {
     name,
@@ -84,7 +84,7 @@ export function drill<D = unknown, Region extends string = DefaultRegion>(
     async run(run) {
       const { say } = run;
       say(`${name}: starting the regions, which takes up to a minute; the first start also downloads Kafka`);
-      const atoll = await startAtoll<D, Region>(plan);
+      const atoll = await startAtoll<S, Region>(plan);
       say(
         `regions: ${Object.entries(atoll.adminRegions)
           .map((entry) => entry.join('='))
@@ -102,14 +102,14 @@ export function drill<D = unknown, Region extends string = DefaultRegion>(
 }
 
 /** Finds mistakes that the types would show, before anything is started. @throws TypeError */
-export function checkPlan<D>(
+export function checkPlan<S>(
   {
     perSecond,
     load,
     prepare,
     steps,
     expect,
-  }: Omit<Rehearsal<D, never>, 'steps' | 'prepare'> & {
+  }: Omit<Rehearsal<S, never>, 'steps' | 'prepare'> & {
     readonly prepare?: unknown;
     readonly steps: object;
   },
@@ -125,7 +125,7 @@ export function checkPlan<D>(
   checkExpectations(expect, Object.keys(operationsOf(load)));
 }
 
-function operationsOf<D>(load: Rehearsal<D, never>['load']): Readonly<Record<string, Operation<D>>> {
+function operationsOf<S>(load: Rehearsal<S, never>['load']): Readonly<Record<string, Operation<S>>> {
   return typeof load === 'function' ? { requests: load } : load;
 }
 
@@ -134,7 +134,7 @@ export function pathOf(name: string, { reports }: DrillRun): string {
   return join(resolve(reports), name.toLowerCase().replaceAll(/[^a-z0-9]+/g, '-'));
 }
 
-/** Writes the report as JSON and as a page. */
+/** Writes the report as JSON and as HTML. */
 export async function writeReport(report: DrillReport, run: DrillRun): Promise<void> {
   const path = pathOf(report.name, run);
   await mkdir(run.reports, { recursive: true });
@@ -149,12 +149,12 @@ const convergedMillisMax = 60_000;
 /** The memory for measurements grows until the last step has ended. */
 const stepMillisMax = 600_000;
 
-/** Runs a drill on regions that are running, for example in a test. @throws DrillRefused */
+/** Runs a drill on regions that are running, for example in a test. @throws DrillRejected */
 export async function rehearse<
-  D,
+  S,
   Atoll extends Pick<ConnectedAtoll, 'regions' | 'adminRegions' | 'token' | 'converged'>,
 >(
-  { name, plan }: { readonly name: string; readonly plan: Rehearsal<D, Atoll> },
+  { name, plan }: { readonly name: string; readonly plan: Rehearsal<S, Atoll> },
   atoll: Atoll,
   say: (line: string) => void = () => undefined,
 ): Promise<DrillReport> {
@@ -164,7 +164,7 @@ export async function rehearse<
   const clients = new Map(
     Object.keys(urls).map((region) => [
       region,
-      connectAtoll<D>({ regions: urls, nearest: region, token: atoll.token }),
+      connectAtoll<S>({ regions: urls, nearest: region, token: atoll.token }),
     ]),
   );
   const { token } = atoll;
@@ -217,7 +217,7 @@ export async function rehearse<
   }
 }
 
-/** @throws DrillRefused */
+/** @throws DrillRejected */
 async function prepareData<Atoll extends Pick<ConnectedAtoll, 'converged'>>(
   prepare: (atoll: Atoll) => Promise<unknown>,
   atoll: Atoll,
@@ -226,11 +226,11 @@ async function prepareData<Atoll extends Pick<ConnectedAtoll, 'converged'>>(
     await prepare(atoll);
     await atoll.converged({ withinMillis: convergedMillisMax });
   } catch (error) {
-    throw new DrillRefused([`its data could not be prepared: ${messageOf(error)}`]);
+    throw new DrillRejected([`its data could not be prepared: ${messageOf(error)}`]);
   }
 }
 
-/** The part of a load that does not depend on the declaration. */
+/** The part of a load that does not depend on the schema. */
 type Measured = Pick<Load<unknown>, keyof Load<unknown>>;
 
 interface Measurement {
@@ -325,17 +325,17 @@ function firstDetection(
   return first ? { afterMillis: Math.round(first.atMillis - fromMillis), problem: first.problem } : null;
 }
 
-/** @throws DrillRefused */
+/** @throws DrillRejected */
 async function requireHealth(regions: readonly RegionClient[]): Promise<void> {
   const problems = await awaitHealth(regions, healthyMillisMax);
-  if (problems.length > 0) throw new DrillRefused(problems);
+  if (problems.length > 0) throw new DrillRejected(problems);
 }
 
 /**
  * Waits until the regions keep up with the load. Otherwise the drill would measure an overload, not the fault.
  *
  * @returns when the last period began, which is measured as the time before the first step
- * @throws DrillRefused
+ * @throws DrillRejected
  */
 async function holdUntilSteady(
   load: Measured,
@@ -350,7 +350,7 @@ async function holdUntilSteady(
     if (load.waiting <= perSecond) return fromMillis;
     if (performance.now() > deadline) {
       const backlog = `${load.waiting} requests wait for a response before any fault`;
-      throw new DrillRefused([`${backlog}: the regions are too slow for ${perSecond} per second`]);
+      throw new DrillRejected([`${backlog}: the regions are too slow for ${perSecond} per second`]);
     }
   }
 }
@@ -358,7 +358,7 @@ async function holdUntilSteady(
 function requireSuccess(load: Measured): void {
   const errors = Object.entries(countErrors(load));
   if (errors.length === 0) return;
-  throw new DrillRefused(
+  throw new DrillRejected(
     errors.map(([message, count]) => `${count} requests failed before any fault: ${message}`),
   );
 }
@@ -376,14 +376,14 @@ function countErrors({ samples }: Measured): Readonly<Record<string, number>> {
 }
 
 /** Waits until all regions have everything, and then checks their data. Returns a sentence if they do not converge. */
-async function settle<D>(
+async function settle<S>(
   atoll: Pick<ConnectedAtoll, 'converged'>,
   regions: readonly RegionClient[],
   {
     load,
     startedAt,
     expect,
-  }: { readonly load: Load<D>; readonly startedAt: string; readonly expect: Expectations },
+  }: { readonly load: Load<S>; readonly startedAt: string; readonly expect: Expectations },
 ): Promise<Measurement['end']> {
   const begun = performance.now();
   try {

@@ -30,9 +30,9 @@ it('accepts requests that overlap in any order of their versions, also across le
 });
 
 it.each([
-  ['a read that lacks an acknowledged write', [write({ us: 1 }, 0, 1)], read({}, 2, 3)],
+  ['a read that is missing an acknowledged write', [write({ us: 1 }, 0, 1)], read({}, 2, 3)],
   [
-    'a read that lacks what an earlier read showed',
+    'a read that does not have what an earlier read showed',
     [write({ us: 1 }, 0, 9), read({ us: 1 }, 1, 2)],
     read({}, 3, 4),
   ],

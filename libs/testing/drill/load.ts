@@ -7,8 +7,8 @@ import type { Observation } from './linearizability.js';
 export type AnyRead = Pick<Read<never>, 'type' | 'id' | 'version' | 'region'>;
 
 /** Sends one request, and returns what it wrote or read. `turn` counts its requests from 0. */
-export type Operation<D> = (
-  atoll: AtollClient<D>,
+export type Operation<S> = (
+  atoll: AtollClient<S>,
   turn: number,
 ) => Promise<Written | AnyRead | readonly (Written | AnyRead)[]>;
 
@@ -30,28 +30,28 @@ export interface AcknowledgedWrite extends Written {
   readonly atMillis: number;
 }
 
-export interface LoadOptions<D> {
+export interface LoadOptions<S> {
   /** By nearest region. They take turns. */
-  readonly clients: ReadonlyMap<string, AtollClient<D>>;
+  readonly clients: ReadonlyMap<string, AtollClient<S>>;
   readonly perSecond: number;
   /** By name. They take turns. */
-  readonly operations: Readonly<Record<string, Operation<D>>>;
+  readonly operations: Readonly<Record<string, Operation<S>>>;
 }
 
-export class Load<D> {
+export class Load<S> {
   readonly samples: Sample[] = [];
   /** In the order of their acknowledgements. */
   readonly writes: AcknowledgedWrite[] = [];
   readonly observations: Observation[] = [];
   private readonly versions = new AcknowledgedVersions();
   private readonly inFlight = new Set<Promise<void>>();
-  private readonly users: readonly (readonly [string, AtollClient<D>])[];
-  private readonly operations: readonly (readonly [string, Operation<D>])[];
+  private readonly users: readonly (readonly [string, AtollClient<S>])[];
+  private readonly operations: readonly (readonly [string, Operation<S>])[];
   private turn = 0;
   private isRunning = true;
   private running: Promise<void> | undefined;
 
-  constructor(private readonly options: LoadOptions<D>) {
+  constructor(private readonly options: LoadOptions<S>) {
     this.users = [...options.clients];
     this.operations = Object.entries(options.operations);
   }

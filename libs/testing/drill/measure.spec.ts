@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import type { Written } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
-import { RequestRefused } from '@atoll/client';
+import { RequestRejected } from '@atoll/client';
 import { encodeVersion } from '@atoll/api/etag.js';
 import type { Sample } from './load.js';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
 import { findLostWrites, findWritesAtRisk } from './lost-writes.js';
 import { measure, measureOperations, timelineOf } from './measure.js';
-import { renderReport } from './report-page.js';
+import { renderReport } from './report-html.js';
 import { compare, describeFailure, type DrillReport } from './report.js';
 
 /** A request per 100 ms that takes 10 ms. */
@@ -101,7 +101,7 @@ function regionWith(region: string, states: Readonly<Record<string, string>>): R
   const writeStatus = async (mutationId: string) => {
     const state = states[mutationId];
     if (state !== undefined) return { state };
-    throw new RequestRefused({ code: 'write_not_found', status: 404 } as RequestRefused['problem']);
+    throw new RequestRejected({ code: 'write_not_found', status: 404 } as RequestRejected['problem']);
   };
   return { region, writeStatus } as unknown as RegionClient;
 }
@@ -126,7 +126,7 @@ it('an acknowledged write is at risk if no other region has it, also while anoth
   expect(await findWritesAtRisk([regionWith('us', {}), others[1]!], writes)).toEqual([]);
 });
 
-it('a read is stale if it lacks a write that was acknowledged before it was sent', () => {
+it('a read is stale if it is missing a write that was acknowledged before it was sent', () => {
   const cart = (...seen: readonly (readonly [string, number])[]) => ({
     type: 'cart',
     id: '1',
@@ -150,7 +150,7 @@ it('an acknowledged write is lost if a region does not know it, or has discarded
   ]);
 });
 
-describe('the page of a report', () => {
+describe('the HTML of a report', () => {
   const total = {
     requests: 1,
     failedRequests: 0,
@@ -184,10 +184,10 @@ describe('the page of a report', () => {
   };
 
   it('escapes names, and needs no other files', () => {
-    const page = renderReport(report);
-    expect(page).toContain('&#60;b&#62;eu&#60;/b&#62; dies');
-    expect(page).toContain('points="1.5,2 1.5,2"');
-    expect(page).not.toMatch(/<script|<link|src=|url\(|https?:/);
+    const html = renderReport(report);
+    expect(html).toContain('&#60;b&#62;eu&#60;/b&#62; dies');
+    expect(html).toContain('points="1.5,2 1.5,2"');
+    expect(html).not.toMatch(/<script|<link|src=|url\(|https?:/);
   });
 
   it('has every number that can be expected, of all requests and of each operation', () => {
@@ -199,7 +199,7 @@ describe('the page of a report', () => {
       failedRequests: from + 2,
       staleReads: from + 3,
     });
-    const page = renderReport({
+    const html = renderReport({
       ...report,
       total: { ...numbers(110), acknowledgedWrites: 1 },
       operations: { writes: numbers(120), reads: numbers(130) },
@@ -209,7 +209,7 @@ describe('the page of a report', () => {
         operations: { writes: numbers(150), reads: numbers(160) },
       })),
     });
-    const cells = [...page.matchAll(/<td>([^<]*)<\/td>/g)].map(([, cell]) => cell);
+    const cells = [...html.matchAll(/<td>([^<]*)<\/td>/g)].map(([, cell]) => cell);
     for (const from of [110, 120, 130, 140, 150, 160])
       expect(cells).toEqual(
         expect.arrayContaining([`${from} ms`, `${from + 1} ms`, `${from + 2}`, `${from + 3}`]),

@@ -12,7 +12,7 @@ export interface Measured {
    * request. A request can wait for the leader of its entity while all others succeed.
    */
   readonly longestPauseMillis: number;
-  /** Reads that lacked a write which had been acknowledged before they were sent. */
+  /** Reads that were missing a write which had been acknowledged before they were sent. */
   readonly staleReads: number;
 }
 

@@ -6,7 +6,7 @@ import type { Readable } from 'node:stream';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { identify, killTree, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
 
-/** A fault of a deployed system: a shell command, and the one that ends what it does. */
+/** A fault of a real deployment: a shell command, and the one that ends what it does. */
 export interface Fault {
   readonly run: string;
   /** Must also succeed if `run` was interrupted, or did nothing. */
@@ -26,7 +26,7 @@ class RevertFailed extends Error {
 }
 
 /**
- * Begins and ends the faults of a deployed system. The commands that end them are in a file before a fault begins, so a drill
+ * Begins and ends the faults of a real deployment. The commands that end them are in a file before a fault begins, so a drill
  * that was killed can end them when it starts again.
  */
 export class PendingReverts {

@@ -12,7 +12,7 @@ export interface Expectations {
   readonly p99Millis?: AtMost;
   /** The time to recover: the longest time in which the clients of one region sent requests without success, or a single request waited. */
   readonly longestPauseMillis?: AtMost;
-  /** Reads that lacked a write which had been acknowledged before they were sent. */
+  /** Reads that were missing a write which had been acknowledged before they were sent. */
   readonly staleReads?: AtMost;
   /** Responses that do not fit one order of all requests for their entity. Expect 0 of strong writes and strong reads. */
   readonly nonLinearizable?: AtMost;

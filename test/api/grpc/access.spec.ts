@@ -33,11 +33,11 @@ describe('access over gRPC', () => {
     expect([problem.code, problem.status]).toEqual(['unauthenticated', grpcStatusNumbers.UNAUTHENTICATED]);
   });
 
-  it('refuses a call that names another region or system', async () => {
-    const expecting = (region: string, system: string) => ({
+  it('rejects a call that names another region or deployment', async () => {
+    const expecting = (region: string, deployment: string) => ({
       ...headersOf('read'),
       'atoll-expect-region': region,
-      'atoll-expect-system': system,
+      'atoll-expect-deployment': deployment,
     });
     await us.call('listEntities', { type: 'cart' }, expecting('us', 'default'));
     for (const headers of [expecting('eu', 'default'), expecting('us', 'staging')])

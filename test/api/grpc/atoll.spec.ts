@@ -149,7 +149,7 @@ describe('gRPC', () => {
     expect(status.message).toMatchObject({
       type: 'record',
       id: 'g-4',
-      copies: [{ dot: write.message.dot, region: 'us' }],
+      attempts: [{ dot: write.message.dot, region: 'us' }],
     });
     const barrier = await us.call('createBarrier', {});
     expect((await us.call('awaitBarrier', { token: barrier.message.token })).message).toMatchObject({
@@ -162,7 +162,7 @@ describe('gRPC', () => {
       getShards: 'shards',
       getQuarantine: 'quarantine',
       getSlo: 'slo',
-      getMembers: 'members',
+      getVoters: 'voters',
       getTypes: 'types',
       getDiscarded: 'discarded',
     })) {
@@ -170,7 +170,7 @@ describe('gRPC', () => {
       expect(Object.keys(JSON.parse(message.json))).toEqual(Object.keys(await get(`/v1/admin/${path}`)));
     }
     const change = { change: 'add', region: 'mars', witness: true };
-    expect((await us.errorOf('changeMembers', change)).detail).toMatch(/not a configured region/);
+    expect((await us.errorOf('changeVoters', change)).detail).toMatch(/not a configured region/);
     const report = async (method: string, request: object): Promise<object> =>
       JSON.parse((await us.call(method, request)).message.json);
     const move = { type: 'cart', to: 'strong' };
@@ -182,7 +182,7 @@ describe('gRPC', () => {
     expect((await us.errorOf('revokeEscrow', { from: 'eu' })).code).toBe('invalid_request');
     expect((await us.errorOf('handOver', { shard: 0, to: 'mars' })).code).toBe('invalid_request');
     expect(apiServers.at('us').audited).toMatchObject([
-      { action: 'ChangeMembers', dryRun: true, outcome: 'rejected', code: 'invalid_request' },
+      { action: 'ChangeVoters', dryRun: true, outcome: 'rejected', code: 'invalid_request' },
       { action: 'MoveType', target: { type: 'cart', to: 'strong', abort: false }, outcome: 'done' },
       { action: 'MoveType', outcome: 'rejected', code: 'level_not_available' },
       { action: 'DrainEscrow', dryRun: true, outcome: 'done' },

@@ -10,14 +10,14 @@ const types = defineAtoll({
   entities: { album: entity({ fields: { photos: addWinsMap(lastWriterWins()) } }) },
 });
 
-interface Notice {
+interface ChangeNotification {
   readonly id: string;
   readonly valueJson: string;
   readonly valueOmitted: boolean;
   readonly changedFields: readonly string[];
 }
 interface PlainClient {
-  followChanges(request: object): ClientReadableStream<Notice>;
+  followChanges(request: object): ClientReadableStream<ChangeNotification>;
   close(): void;
 }
 
@@ -54,11 +54,11 @@ it('a client with default limits receives the changes after those of an entity t
   const { body: barrier } = await sendRequest(base, { url: '/v1/barriers' });
   await addPhoto('large', 'small', 1);
   await addPhoto('other', 'small', 1);
-  const received: Notice[] = [];
+  const received: ChangeNotification[] = [];
   const stream = client.followChanges({ type: 'album', after: barrier.token });
-  for await (const notice of stream as AsyncIterable<Notice>) {
-    received.push(notice);
-    if (notice.id === 'other') break;
+  for await (const notification of stream as AsyncIterable<ChangeNotification>) {
+    received.push(notification);
+    if (notification.id === 'other') break;
   }
   expect(received).toMatchObject([
     { id: 'large', valueOmitted: true, valueJson: '', changedFields: ['photos'] },

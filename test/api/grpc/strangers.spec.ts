@@ -49,7 +49,7 @@ afterEach(async () => {
 const write = () => client.call('changeEntity', change, headersOf('write'));
 
 describe('a gRPC call without a token', () => {
-  it('is refused when its headers arrive, and takes no place from other clients', async () => {
+  it('is rejected when its headers arrive, and takes no place from other clients', async () => {
     const count = limitsDefault.requestsMax + 400;
     const calls = Array.from({ length: count }, () => raw.open('/atoll.v1.Atoll/GetEntity'));
     const statuses = await Promise.all(calls.map(({ status }) => status));
@@ -78,25 +78,25 @@ describe('a gRPC call without a token', () => {
 });
 
 describe('a gRPC call with a token', () => {
-  it('is refused when its headers arrive, if the role does not include the operation', async () => {
+  it('is rejected when its headers arrive, if the role does not include the operation', async () => {
     const { stream, status } = raw.open(writePath, headersOf('read'));
     stream.write(messageStart(batchBodyBytesMax, 10));
     expect(await status).toBe(grpcStatusNumbers.PERMISSION_DENIED);
   });
 
-  it('is refused if its message is compressed, because its size is unknown before it is unpacked', async () => {
+  it('is rejected if its message is compressed, because its size is unknown before it is unpacked', async () => {
     const { stream, status } = raw.open(writePath, { ...headersOf('write'), 'grpc-encoding': 'gzip' });
     stream.write(messageStart(1_000, 10, { isCompressed: true }));
     expect(await status).toBe(grpcStatusNumbers.INVALID_ARGUMENT);
   });
 
-  it('is refused when it announces a message over the limit', async () => {
+  it('is rejected when it announces a message over the limit', async () => {
     const { stream, status } = raw.open(writePath, headersOf('write'));
     stream.write(messageStart(2 ** 31, 10));
     expect(await status).toBe(grpcStatusNumbers.INVALID_ARGUMENT);
   });
 
-  it('is refused if its message has more fields than any request needs', async () => {
+  it('is rejected if its message has more fields than any request needs', async () => {
     const changes = Array.from({ length: jsonValuesMax + 1 }, () => ({}));
     const problem = await client.errorOf('batch', { changes }, headersOf('write'));
     expect(problem).toMatchObject({ code: 'too_large', detail: expect.stringContaining('fields') });
@@ -137,8 +137,8 @@ describe('health checks and reflection, which need no token,', () => {
   it.each(publicPaths)('%s: a connection has few calls in progress, and others are served', async (path) => {
     const calls = Array.from({ length: publicCallsMax + 100 }, () => raw.open(path));
     for (const { stream } of calls) stream.write(messageStart(1_000, 10));
-    const refused = calls.slice(publicCallsMax).map(({ status }) => status);
-    expect(new Set(await Promise.all(refused))).toEqual(new Set([grpcStatusNumbers.RESOURCE_EXHAUSTED]));
+    const rejected = calls.slice(publicCallsMax).map(({ status }) => status);
+    expect(new Set(await Promise.all(rejected))).toEqual(new Set([grpcStatusNumbers.RESOURCE_EXHAUSTED]));
     // On a busy machine, a region is not ready for moments.
     await expect.poll(() => check()).toEqual({ status: 'SERVING' });
     // A call that ends makes room for another.
@@ -165,7 +165,7 @@ describe('health checks and reflection, which need no token,', () => {
 });
 
 describe('a call to an unknown method', () => {
-  it('is refused and closed, without its message', async () => {
+  it('is rejected and closed, without its message', async () => {
     const calls = Array.from({ length: 100 }, () => raw.open('/atoll.v1.Atoll/Unknown', headersOf('write')));
     for (const { stream } of calls) stream.write(messageStart(batchBodyBytesMax, 1_000));
     for (const { status } of calls) expect(await status).toBe(grpcStatusNumbers.UNIMPLEMENTED);

@@ -190,7 +190,7 @@ describe('an entity over HTTP', () => {
     const spent = await units('spend', 3, { headers: { 'atoll-max-wait': '200' } });
     apiServers.heal();
     expect(spent.body).toMatchObject({
-      code: 'insufficient_rights',
+      code: 'insufficient_escrow',
       availableHere: 0,
       availableEverywhere: 5,
     });
@@ -234,7 +234,7 @@ describe('an entity over HTTP', () => {
     expect(write.body).toMatchObject({
       type: 'cart',
       id: 'once',
-      copies: [{ dot: first.body.dot, region: 'us' }],
+      attempts: [{ dot: first.body.dot, region: 'us' }],
     });
     expect(write.body.state).not.toBe('superseded');
     expect((await send('GET', '/v1/writes/unknown')).body.code).toBe('write_not_found');
@@ -453,7 +453,7 @@ describe('open conflicts', () => {
     const ofCart = (summary.fields as readonly { type: string; field: string }[]).filter(
       ({ type }) => type === 'cart',
     );
-    expect(ofCart.find(({ field }) => field === 'slot')).toMatchObject({ decision: 'person' });
+    expect(ofCart.find(({ field }) => field === 'slot')).toMatchObject({ decision: 'user' });
     expect(ofCart.find(({ field }) => field === 'coupon')).toMatchObject({
       decision: 'rule',
       conflicts: expect.any(Number),
@@ -469,29 +469,29 @@ describe('open conflicts', () => {
         .map(({ entityId, field }) => `${entityId} ${field}`)
         .toSorted();
     };
-    expect(await list('decision=person')).toEqual(['open-1 slot']);
+    expect(await list('decision=user')).toEqual(['open-1 slot']);
     expect(await list('decision=rule')).toEqual(['open-1 coupon', 'open-2 coupon']);
     expect(await list('type=cart&field=coupon')).toEqual(['open-1 coupon', 'open-2 coupon']);
-    expect(await list('type=cart&field=coupon&decision=person')).toEqual([]);
-    expect(await list('type=cart&id=open-1&decision=person')).toEqual(['open-1 slot']);
+    expect(await list('type=cart&field=coupon&decision=user')).toEqual([]);
+    expect(await list('type=cart&id=open-1&decision=user')).toEqual(['open-1 slot']);
     const { version } = (await send('GET', '/v1/entities/cart/open-1')).body;
     const body = { operations: [set('slot', 'noon')], observed: version };
     expect((await send('POST', '/v1/entities/cart/open-1/changes', { body })).status).toBe(200);
-    expect(await list('decision=person')).toEqual([]);
+    expect(await list('decision=user')).toEqual([]);
   });
 
   it.each([
     ['field=coupon&unresolved=true', '/query/field'],
     ['type=cart&field=coupon', '/query/unresolved'],
-    ['decision=person', '/query/unresolved'],
+    ['decision=user', '/query/unresolved'],
     ['decision=nobody&unresolved=true', '/query/decision'],
-  ])('refuses the filters %s', async (filter, path) => {
+  ])('rejects the filters %s', async (filter, path) => {
     const { status, body } = await send('GET', `/v1/conflicts?${filter}`);
     expect(status).toBe(400);
     expect(body).toMatchObject({ code: 'invalid_request', errors: [{ path }] });
   });
 
-  it('refuses a field that the type does not have', async () => {
+  it('rejects a field that the type does not have', async () => {
     const { status, body } = await send('GET', '/v1/conflicts?unresolved=true&type=cart&field=none');
     expect([status, body.code]).toEqual([422, 'unknown_field']);
   });
@@ -562,7 +562,7 @@ describe('a position in a list', () => {
     }
   };
 
-  it('means the same in every region, or is refused with the region that it belongs to', async () => {
+  it('means the same in every region, or is rejected with the region that it belongs to', async () => {
     apiServers.cut();
     for (const id of ['q-1', 'q-2', 'q-3'])
       for (const region of ['us', 'eu'] as const)
@@ -630,8 +630,8 @@ describe('the version in the answer to a write', () => {
     expect(blind.body.version).not.toBe((await read()).body.version);
     const again = await change([set('coupon', 'A')], {}, { 'idempotency-key': 'us.unread' });
     expect(again.body).toMatchObject({ replayed: true, version: blind.body.version });
-    const refused = await change([set('slot', 'two')], { observed: blind.body.version });
-    expect([refused.status, refused.body.code]).toEqual([428, 'observed_required']);
+    const rejected = await change([set('slot', 'two')], { observed: blind.body.version });
+    expect([rejected.status, rejected.body.code]).toEqual([428, 'observed_required']);
     expect((await read()).body.value.slot).toEqual({ siblings: ['noon', 'one'] });
     // The entity is as this client left it, so it may change other fields.
     const ifMatch = await change([set('coupon', 'B')], {}, { 'if-match': String(blind.headers.etag) });

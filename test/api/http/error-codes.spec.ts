@@ -10,7 +10,7 @@ import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { invalidRequests, type InvalidRequest } from '../invalid-requests.js';
 import { openFeed } from '../feed-client.js';
 import { sendRequest, type TestResponse } from '../http-client.js';
-import apiDeclaration from '../declaration.js';
+import apiSchema from '../schema.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
 const tokens = [{ role: 'read', name: 'reader', token: 'the-token-of-a-reader-only' }] as const;
@@ -23,7 +23,7 @@ const account = entity({
 });
 const bench = entity({ fields: { left: counter() }, indexes: { byLeft: { orderBy: 'left' } } });
 const carts = defineAtoll({
-  entities: { ...apiDeclaration.entities, payment, ticket, account, bench },
+  entities: { ...apiSchema.entities, payment, ticket, account, bench },
 });
 const notes = custom({
   name: 'notes',
@@ -37,7 +37,7 @@ const notes = custom({
 /** us does not have the functions of `notes`, so it quarantines the carts in which they were written. */
 const otherCarts = defineAtoll({
   entities: {
-    cart: entity({ fields: { ...apiDeclaration.entities.cart.fields, notes, best: minRegister() } }),
+    cart: entity({ fields: { ...apiSchema.entities.cart.fields, notes, best: minRegister() } }),
     payment,
     ticket,
     account,
@@ -100,24 +100,26 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   not_found: () => get('/v1/entities/cart/none'),
   wrong_region: () => get('/v1/entities/cart/none', { 'atoll-expect-region': 'eu' }),
   conflict_not_found: () => get('/v1/conflicts/none'),
-  event_not_found: () => get('/v1/entities/cart/none/past?before=us~1:0:1'),
-  async history_deleted() {
+  event_not_found: () => get('/v1/entities/cart/none/point-in-time?before=us~1:0:1'),
+  async history_compacted() {
     const { body } = await patch('reused', { coupon: 'C' });
     const entity = { type: 'cart', id: 'reused' };
-    const { bases, entities } = apiServers.databases.get('us')!;
+    const { baseSnapshots, entities } = apiServers.databases.get('us')!;
     const { shard, state } = entities.get('cart/reused')!;
-    bases.set('cart/reused', {
+    baseSnapshots.set('cart/reused', {
       entity,
       shard,
       events: 1,
       state: `{"known":{},"state":${state},"untilMillis":1}`,
     });
-    return get(`/v1/entities/cart/reused/past?before=${body.dot}`).finally(() => bases.clear());
+    return get(`/v1/entities/cart/reused/point-in-time?before=${body.dot}`).finally(() =>
+      baseSnapshots.clear(),
+    );
   },
   position_expired() {
-    const { lastDeleted } = apiServers.databases.get('us')!.shard(0);
-    lastDeleted.set('', { shard: 0, type: 'cart', dot: { actor: 'us~1', seq: 1 }, untilMillis: 1 });
-    return get('/v1/changes?after=beginning').finally(() => lastDeleted.clear());
+    const { lastCompacted } = apiServers.databases.get('us')!.shard(0);
+    lastCompacted.set('', { shard: 0, type: 'cart', dot: { actor: 'us~1', seq: 1 }, untilMillis: 1 });
+    return get('/v1/changes?after=beginning').finally(() => lastCompacted.clear());
   },
   page_of_other_region: () => get('/v1/conflicts?after=eu.1.id'),
   index_not_ready() {
@@ -185,7 +187,7 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
     apiServers.heal();
     return response;
   },
-  too_stale: () => staleRead('refuse', 'too_stale'),
+  too_stale: () => staleRead('reject', 'too_stale'),
   async read_redirected() {
     const response = await staleRead('redirect', 'read_redirected');
     expect(response.body.regions).toEqual(['eu']);
@@ -195,8 +197,8 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
     const twice = { type: 'account', id: 'k:a', operations: [{ field: 'balance', op: 'increment', by: 1 }] };
     return send(base.us, { url: '/v1/transactions', body: JSON.stringify({ changes: [twice, twice] }) });
   },
-  not_leader: () => cutStrongRead('not_leader'),
-  no_majority: () => cutStrongRead('no_majority'),
+  not_leader: () => partitionedStrongRead('not_leader'),
+  no_majority: () => partitionedStrongRead('no_majority'),
   async type_moving() {
     // The move waits until eu has closed the phase.
     const admin = (url: string, body: object): Promise<TestResponse> =>
@@ -222,7 +224,7 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
     await moved;
     return response;
   },
-  async insufficient_rights() {
+  async insufficient_escrow() {
     await stock('sold-out', { op: 'increment', by: 2 });
     return stock('sold-out', { op: 'spend', by: 3 });
   },
@@ -308,7 +310,7 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
 };
 
 /** Of two disconnected regions, the leader of the shard has no majority, and the other region finds no leader. */
-async function cutStrongRead(code: ErrorCode): Promise<TestResponse> {
+async function partitionedStrongRead(code: ErrorCode): Promise<TestResponse> {
   const read = (from: string, millis: number): Promise<TestResponse> =>
     send(from, {
       method: 'GET',
@@ -335,7 +337,7 @@ async function cutStrongRead(code: ErrorCode): Promise<TestResponse> {
 
 /**
  * Reads an entity with a quarantined event: its staleness here is the age of that event. The origin must be fresh enough, so the
- * read is repeated in case a busy machine delays its heartbeats.
+ * read is retried in case a busy machine delays its heartbeats.
  */
 async function staleRead(fallback: string, code: ErrorCode): Promise<TestResponse> {
   await scenarios.entity_quarantined?.();
@@ -369,7 +371,7 @@ describe('the error codes', () => {
   });
 
   // With regions of its own: the process really stops when it notices this state.
-  it('include database_replaced, when the region refuses to serve with an empty database', async (test) => {
+  it('include database_replaced, when the region does not serve with an empty database', async (test) => {
     const servers = await MemoryApiServers.started([]);
     test.onTestFinished(() => servers.stop());
     const { base: us } = await servers.listen('us');
@@ -387,10 +389,10 @@ describe('the error codes', () => {
     const state = components.workQueue.stateOf(shard)!;
     const { actors } = state;
     state.actors = { ...actors, lastSeqs: new Map([[dot.actor, dot.seq - 1]]) };
-    const refused = await get('/v1/entities/cart/lost', { 'atoll-session': body.session });
-    expect([refused.status, refused.body.code]).toEqual([409, 'session_lost_writes']);
-    expect(refused.body.lostWrites).toMatchObject([{ region: 'us', last: body.dot }]);
-    const { status } = await get('/v1/entities/cart/lost', { 'atoll-session': refused.body.session });
+    const rejected = await get('/v1/entities/cart/lost', { 'atoll-session': body.session });
+    expect([rejected.status, rejected.body.code]).toEqual([409, 'session_lost_writes']);
+    expect(rejected.body.lostWrites).toMatchObject([{ region: 'us', last: body.dot }]);
+    const { status } = await get('/v1/entities/cart/lost', { 'atoll-session': rejected.body.session });
     state.actors = actors;
     expect(status).toBe(200);
   });

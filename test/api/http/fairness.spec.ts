@@ -91,7 +91,7 @@ describe('a request whose body has not arrived', () => {
     ['without a token', undefined, '/v1/batch', '401'],
     ['of a role that may not write', 'reader', '/v1/batch', '403'],
     ['of an operation that does not exist', undefined, '/nowhere', '404'],
-  ] as const)('%s is refused at once', async (_what, client, url, status) => {
+  ] as const)('%s is rejected at once', async (_what, client, url, status) => {
     const requests = Array.from({ length: 2 * requestsMax }, () => begin(client, url, bodyBytesMax));
     await vi.waitFor(() => expect(new Set(statusesOf(requests))).toEqual(new Set([status])), waitMillisMax);
     expect(inProgress()).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 });
@@ -138,7 +138,7 @@ it('frees the places of requests whose responses wait for another one when their
   await vi.waitFor(() => expect(inProgress().requests).toBe(0), waitMillisMax);
 });
 
-it('tells a client why it refuses a body that is still being sent, and keeps the connection', async () => {
+it('tells a client why it rejects a body that is still being sent, and keeps the connection', async () => {
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   const ports = new Set<number | undefined>();
   const headers = { ...headersOf('busy'), 'content-type': 'application/json' };
@@ -162,7 +162,7 @@ it('disconnects a client that does not read its responses', async () => {
   const { timeout } = server;
   expect(timeout).toBeGreaterThan(maxWaitMillisMax + handlingGraceMillis);
   const body = JSON.stringify({ value: 'x'.repeat(bodyBytesMax - 100) });
-  // More than the system buffers for a connection.
+  // More than the operating system buffers for a connection.
   for (let at = 0; at < 16; at += 1) {
     const url = `/v1/entities/record/${at}`;
     expect((await sendRequest(base, { method: 'PATCH', url, body, headers: headersOf('busy') })).status).toBe(
@@ -199,20 +199,20 @@ describe('a client that uses up its share', () => {
     expect((await sendRequest(base, { method: 'GET', url: '/metrics', headers })).status).toBe(200);
   };
 
-  it('of requests is refused, while others and operators are served', async () => {
+  it('of requests is rejected, while others and operators are served', async () => {
     const requests = Array.from({ length: 2 * requestsMax }, () => begin('busy', '/v1/batch', 10, '{'));
     await vi.waitFor(
       () => expect(statusesOf(requests).filter((status) => status === '429')).toHaveLength(requestsMax),
       waitMillisMax,
     );
-    const refused = await write('busy');
-    expect([refused.status, refused.body.code]).toEqual([429, 'overloaded']);
-    expect(refused.body.detail).toContain("'busy'");
+    const rejected = await write('busy');
+    expect([rejected.status, rejected.body.code]).toEqual([429, 'overloaded']);
+    expect(rejected.body.detail).toContain("'busy'");
     for (let at = 0; at < 10; at += 1) expect((await write('modest')).status).toBe(200);
     await operate();
   });
 
-  it('of memory is refused, while others and operators are served', async () => {
+  it('of memory is rejected, while others and operators are served', async () => {
     const part = 'x'.repeat(batchBodyBytesMax - 1);
     const requests = Array.from({ length: 12 }, () => begin('busy', '/v1/batch', batchBodyBytesMax, part));
     await vi.waitFor(() => expect(statusesOf(requests)).toContain('429'), waitMillisMax);
@@ -221,7 +221,7 @@ describe('a client that uses up its share', () => {
     expect(inProgress().bytes).toBeLessThanOrEqual(limitsDefault.requestBytesMax);
   });
 
-  it('of commands is refused, while others write', async () => {
+  it('of commands is rejected, while others write', async () => {
     apiServers.cut();
     const change = { type: 'cart', id: 'acks', operations: [{ field: 'views', op: 'increment', by: 1 }] };
     // No region confirms these writes, so they wait.
@@ -235,13 +235,13 @@ describe('a client that uses up its share', () => {
     for (let at = 0; at < 10; at += 1) expect((await write('modest')).status).toBe(200);
     apiServers.heal();
     const { outcomes } = (await waiting).body;
-    const refused = outcomes.filter(
+    const rejected = outcomes.filter(
       ({ error }: { error?: { code: string } }) => error?.code === 'overloaded',
     );
-    expect(refused).toHaveLength(commandsMax);
+    expect(rejected).toHaveLength(commandsMax);
   });
 
-  it('of change feeds is refused, while others open theirs', async () => {
+  it('of change feeds is rejected, while others open theirs', async () => {
     const feeds: OpenFeed[] = [];
     const open = async (client: Client): Promise<void> => {
       feeds.push(await openFeed(`${base}/v1/changes`, headersOf(client)));

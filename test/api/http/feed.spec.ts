@@ -63,7 +63,7 @@ describe('the changes feed over HTTP', () => {
     again.close();
   });
 
-  it('begins with its position, so that a browser loses no change before the first notice', async () => {
+  it('begins with its position, so that a browser loses no change before the first notification', async () => {
     const abort = new AbortController();
     const response = await fetch(`${base.us}/v1/changes`, { signal: abort.signal });
     let text = '';

@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { deleteAppliedEvents } from '../../contracts/delete-applied-events.js';
+import { compactAppliedEvents } from '../../contracts/compact-applied-events.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: {
     cart: entity({ fields: { coupon: lastWriterWins(), views: counter() } }),
     visit: entity({ fields: { views: counter() }, historyDays: 7 }),
@@ -27,8 +27,8 @@ const bases: Record<string, string> = {};
 let grpc: GrpcTestClient;
 beforeAll(async () => {
   apiServers = await MemoryApiServers.started([{ role: 'write', name: 'cart-service', token }], {
-    us: declaration,
-    eu: declaration,
+    us: schema,
+    eu: schema,
   });
   for (const region of regions) {
     const listening = await apiServers.listen(region);
@@ -107,7 +107,7 @@ it('shows why a change was made, in the history of each region and in the status
   expect(message).toMatchObject({ note });
 });
 
-it('says up to when a region has deleted events', async () => {
+it('says up to when a region has compacted events', async () => {
   const url = '/v1/entities/visit/1';
   const write = {
     method: 'POST',
@@ -118,10 +118,10 @@ it('says up to when a region has deleted events', async () => {
   const page = async () =>
     (await sendRequest(bases.eu!, { method: 'GET', url: `${url}/history`, headers })).body;
   await sendRequest(bases.eu!, write);
-  expect(await page()).toMatchObject({ entries: { length: 1 }, deletedUntil: null });
-  await deleteAppliedEvents(new MemoryEventLog(apiServers.databases.get('eu')!), 'visit');
+  expect(await page()).toMatchObject({ entries: { length: 1 }, compactedUntil: null });
+  await compactAppliedEvents(new MemoryEventLog(apiServers.databases.get('eu')!), 'visit');
   await sendRequest(bases.eu!, write);
-  const part = { entries: { length: 1 }, deletedUntil: '1970-01-01T00:00:00.001Z' };
+  const part = { entries: { length: 1 }, compactedUntil: '1970-01-01T00:00:00.001Z' };
   expect(await page()).toMatchObject(part);
   expect((await grpc.call('getHistory', { type: 'visit', id: '1' }, headers)).message).toMatchObject(part);
 });

@@ -15,7 +15,7 @@ const declared = defineAtoll({
       fields: { cents: lastWriterWins(z.int()), capturedBy: lastWriterWins(z.string()) },
       consistency: 'strong',
     }),
-    person: entity({ fields: { home: lastWriterWins(address), any: lastWriterWins() } }),
+    customer: entity({ fields: { home: lastWriterWins(address), any: lastWriterWins() } }),
   },
 });
 
@@ -60,23 +60,23 @@ describe('regions with the same events return identical JSON', () => {
 
   it('for an eventual value, in reads, lists and feeds, over HTTP and gRPC', async () => {
     const feeds = await Promise.all(
-      regions.map((region) => openFeed(`${base[region]}/v1/changes?type=person`)),
+      regions.map((region) => openFeed(`${base[region]}/v1/changes?type=customer`)),
     );
     const written = {
       home: { town: 'x', street: 'y' },
       any: [{ b: { d: 1, c: 2 }, a: null, 10: 0, 9: 0 }],
     };
-    const { body: write } = await patch('us', 'person/1', written);
+    const { body: write } = await patch('us', 'customer/1', written);
     const session = { 'atoll-session': write.session };
     const expected = '{"any":[{"9":0,"10":0,"a":null,"b":{"c":2,"d":1}}],"home":{"street":"y","town":"x"}}';
     for (const region of regions) {
-      const one = await read(region, 'person/1', session);
-      const listed = await read(region, 'person', {});
-      const { message } = await grpc[region]!.call('getEntity', { type: 'person', id: '1' }, session);
+      const one = await read(region, 'customer/1', session);
+      const listed = await read(region, 'customer', {});
+      const { message } = await grpc[region]!.call('getEntity', { type: 'customer', id: '1' }, session);
       expect(JSON.stringify(one.body.value), region).toBe(expected);
       expect(JSON.stringify(listed.body.entities[0].value), region).toBe(expected);
       expect(message.valueJson, region).toBe(expected);
-      const { body: history } = await read(region, 'person/1/history', {});
+      const { body: history } = await read(region, 'customer/1/history', {});
       const [{ change }] = history.entries[0].changes;
       expect(JSON.stringify(change), region).toBe('{"value":{"street":"y","town":"x"}}');
     }
@@ -90,12 +90,12 @@ describe('regions with the same events return identical JSON', () => {
   it('for version vectors, in any order of writes', async () => {
     let headers = {};
     for (const region of ['us', 'eu'] as const) {
-      const { body } = await patch(region, 'person/2', { any: region }, headers);
+      const { body } = await patch(region, 'customer/2', { any: region }, headers);
       headers = { 'atoll-session': body.session };
       expect(Object.keys(body.seen)).toEqual(Object.keys(body.seen).toSorted());
     }
     const seen = await Promise.all(
-      regions.map(async (region) => JSON.stringify((await read(region, 'person/2', headers)).body.seen)),
+      regions.map(async (region) => JSON.stringify((await read(region, 'customer/2', headers)).body.seen)),
     );
     expect(seen[0]).toMatch(/^{"eu~1":\d+,"us~1":\d+}$/);
     expect(seen[1]).toBe(seen[0]);

@@ -79,7 +79,7 @@ it('a list of conflicts ends its pages at a number of bytes, and has every confl
   expect(pages.flat().map(({ id }) => id)).toEqual(ids);
 });
 
-it('a read of many entities is refused if their values are too large together', async () => {
+it('a read of many entities is rejected if their values are too large together', async () => {
   const read = async (some: readonly string[]) => {
     const body = JSON.stringify({ ids: some });
     const response = await sendRequest(base, { url: '/v1/entities/record/get', body });

@@ -36,12 +36,12 @@ describe('the OpenAPI description', () => {
     expect(operations.sort()).toMatchSnapshot();
   });
 
-  it('contains only operations that the reference page lists', () => {
-    const page = readFileSync(new URL('../../../docs/reference/api.md', import.meta.url), 'utf8');
+  it('contains only operations that the reference lists', () => {
+    const reference = readFileSync(new URL('../../../docs/reference/api.md', import.meta.url), 'utf8');
     const operations = Object.entries(document.paths).flatMap(([path, methods]) =>
       Object.keys(methods).map((method) => `\`${method.toUpperCase()} ${path}\``),
     );
-    expect(operations.filter((operation) => !page.includes(operation))).toEqual([]);
+    expect(operations.filter((operation) => !reference.includes(operation))).toEqual([]);
   });
 
   it('contains the response and all errors of each operation under /v1', () => {

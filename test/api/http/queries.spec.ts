@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { buildProgram } from '@atoll/cli/program.js';
+import { buildCli } from '@atoll/cli/cli.js';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import type { EntityQuery, FieldOperation, JsonObject } from '@atoll/api/types.js';
 import { addWinsSet, counter, defineAtoll, entity, flag, lastWriterWins } from '@atoll/schema';
@@ -26,14 +26,14 @@ const order = entity({
     byAny: { by: ['any'], orderBy: 'any' },
   },
 });
-const declaration = defineAtoll({ entities: { order } });
+const schema = defineAtoll({ entities: { order } });
 
 let servers: MemoryApiServers;
 let base: string;
 let grpc: GrpcTestClient;
 let client: RegionClient;
 beforeAll(async () => {
-  servers = await MemoryApiServers.started([], { us: declaration, eu: declaration });
+  servers = await MemoryApiServers.started([], { us: schema, eu: schema });
   const listening = await servers.listen('us');
   base = listening.base;
   grpc = new GrpcTestClient(listening.grpc);
@@ -90,8 +90,8 @@ describe('a query', () => {
       { 'atoll-consistency': 'quorum' },
     );
     expect(message).toMatchObject({ entities: [{ id: 'c' }], count: 2, region: 'us' });
-    const refusal = await grpc.errorOf('queryEntities', { ...request, whereJson: '[' });
-    expect(refusal.code).toBe('invalid_request');
+    const rejection = await grpc.errorOf('queryEntities', { ...request, whereJson: '[' });
+    expect(rejection.code).toBe('invalid_request');
   });
 
   it.each([
@@ -111,7 +111,7 @@ describe('a query', () => {
     [{ ...c17, after: '!' }, 'invalid_request', '/after'],
     [{ ...c17, limit: 0 }, 'invalid_request', '/limit'],
     [{ ...c17, orderBy: 'views' }, 'invalid_request', '/orderBy'],
-  ])('is refused for %j', async (query, code, path) => {
+  ])('is rejected for %j', async (query, code, path) => {
     const { body } = await sendRequest(base, {
       url: '/v1/entities/order/query',
       body: JSON.stringify(query),
@@ -140,7 +140,7 @@ describe('the indexes of a type', () => {
         signalExitCode: () => undefined,
         onExit: () => undefined,
       };
-      await buildProgram(context).parseAsync(['status', '--endpoint', `us=${base}`], { from: 'user' });
+      await buildCli(context).parseAsync(['status', '--endpoint', `us=${base}`], { from: 'user' });
       return out;
     };
     const database = servers.databases.get('us')!;

@@ -95,31 +95,31 @@ describe('a strong type over HTTP', () => {
     expect((await handOver(999, { to: 'eu', dryRun: true })).body.code).toBe('invalid_request');
   }, 60_000);
 
-  it('shows the members, and changes them only without dryRun', async () => {
-    const members = (body: object): Promise<TestResponse> =>
+  it('shows the voters, and changes them only without dryRun', async () => {
+    const voters = (body: object): Promise<TestResponse> =>
       sendRequest(bases.us!, {
-        url: '/v1/admin/members',
+        url: '/v1/admin/voters',
         body: JSON.stringify(body),
         headers: { 'atoll-max-wait': '20000' },
       });
-    const both = { number: 1, members: ['eu', 'us'].map((region) => ({ region, witness: false })) };
-    const planned = await members({ change: 'add', region: 'eu', witness: true });
+    const both = { number: 1, voters: ['eu', 'us'].map((region) => ({ region, witness: false })) };
+    const planned = await voters({ change: 'add', region: 'eu', witness: true });
     expect(planned.body).toMatchObject({ applied: false, before: both, after: { number: 2 } });
-    const done = await members({ change: 'add', region: 'eu', witness: true, dryRun: false });
+    const done = await voters({ change: 'add', region: 'eu', witness: true, dryRun: false });
     expect(done.body).toMatchObject({ applied: true, after: { number: 2 } });
     await vi.waitFor(
       async () => {
-        const { body } = await sendRequest(bases.us!, { method: 'GET', url: '/v1/admin/members' });
+        const { body } = await sendRequest(bases.us!, { method: 'GET', url: '/v1/admin/voters' });
         expect(body).toMatchObject({ region: 'us', number: 2, former: [] });
         const shards = body.shards as readonly { readonly leader: string; readonly decided: string }[];
         for (const { leader, decided } of shards) expect(`${leader} ${decided}`).toMatch(/^us 2\./);
       },
       { timeout: 20_000, interval: 100 },
     );
-    expect((await members({ change: 'remove', region: 'us', dryRun: false })).body.code).toBe(
+    expect((await voters({ change: 'remove', region: 'us', dryRun: false })).body.code).toBe(
       'invalid_request',
     );
-    const senseless = await members({ change: 'add', region: 'eu', stopped: true });
+    const senseless = await voters({ change: 'add', region: 'eu', stopped: true });
     expect(senseless.body).toMatchObject({ code: 'invalid_request', errors: [{ path: '/stopped' }] });
     expect((await handOver(0, { to: 'eu' })).body.code).toBe('invalid_request');
   }, 60_000);
@@ -187,7 +187,7 @@ describe('an atomic change over HTTP and gRPC', () => {
 
     const { body: response } = await sendRequest(bases.us!, { method: 'GET', url: '/v1/writes/us.first' });
     expect(response).toMatchObject({ type: 'account', id: 'acme:a' });
-    expect(response.copies).toHaveLength(1);
+    expect(response.attempts).toHaveLength(1);
   }, 60_000);
 
   it('has the same results and errors over gRPC', async () => {

@@ -13,20 +13,20 @@ import {
 } from '@atoll/client/internal';
 import { ATOLL_CLIENT, type LiveRules } from '@atoll/nestjs';
 import { useTwoRegions } from '../two-regions.js';
-import { like, liveDeclaration, update, type LiveDeclaration } from './live-declaration.js';
-import { startPageService, type PageService } from './page-service.js';
+import { like, liveSchema, update, type LiveSchema } from './live-schema.js';
+import { startBrowserService, type BrowserService } from './browser-service.js';
 
-const { doors, client } = useTwoRegions(liveDeclaration);
+const { doors, client } = useTwoRegions(liveSchema);
 /** A slow response on a busy machine must not cause a failover. */
 const connectMillis = 30_000;
 const items = () => client('us', { connectMillis }).session().item;
 
 /** The id of an item says what the rules answer. */
-const rules: LiveRules<LiveDeclaration> = {
+const rules: LiveRules<LiveSchema> = {
   item: {
-    read: ({ id, person }) => {
+    read: ({ id, user }) => {
       if (id.includes('broken')) throw new Error('the database of the rules is down');
-      return !id.includes('hidden') || `Not for ${person}.`;
+      return !id.includes('hidden') || `Not for ${user}.`;
     },
     change: async ({ id, operation }) => {
       if (id.includes('truthy')) return 1 as never;
@@ -67,9 +67,9 @@ const everyChange = (): readonly SyncChange[] => [
 const prototypeKeys = ['__proto__', 'constructor', 'toString', 'hasOwnProperty'];
 
 describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platform) => {
-  let service: PageService;
+  let service: BrowserService;
   const start = () =>
-    startPageService<LiveDeclaration>({
+    startBrowserService<LiveSchema>({
       platform,
       rules,
       nearest: 'us',
@@ -83,7 +83,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
   const newId = (kind = 'open') => `${platform}-${kind}-${(count += 1)}`;
 
   async function post(route: string, body: unknown, headers: object = {}, { url } = service) {
-    const all = { 'content-type': 'application/json', cookie: 'person=ada', ...headers };
+    const all = { 'content-type': 'application/json', cookie: 'user=ada', ...headers };
     const sent = request(`${url}/live/${route}`, { method: 'POST', headers: all, agent: false });
     onTestFinished(() => void sent.destroy());
     sent.end(typeof body === 'string' ? body : JSON.stringify(body));
@@ -95,7 +95,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
   const bodyOf = async (response: IncomingMessage): Promise<unknown> =>
     JSON.parse(Buffer.concat(await response.toArray()).toString());
   const syncRequest = (id: string, changes: readonly unknown[], more: object = {}) => ({
-    person: 'ada',
+    user: 'ada',
     type: 'item',
     id,
     after: {},
@@ -108,14 +108,14 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
     return (await bodyOf(response)) as SyncResult;
   }
   const watchRequest = (ids: readonly string[], more: object = {}) => ({
-    person: 'ada',
+    user: 'ada',
     entities: ids.map((id) => ({ type: 'item', id })),
     ...more,
   });
-  /** Resolves after the first heartbeat with a staleness, which follows the first notices. `events` has no heartbeats. */
-  async function watch(ids: readonly string[], more: object = {}, person = newId().replaceAll('-', '')) {
-    const response = await post('watch', watchRequest(ids, { ...more, person }), {
-      cookie: `person=${person}`,
+  /** Resolves after the first heartbeat with a staleness, which follows the first notifications. `events` has no heartbeats. */
+  async function watch(ids: readonly string[], more: object = {}, user = newId().replaceAll('-', '')) {
+    const response = await post('watch', watchRequest(ids, { ...more, user }), {
+      cookie: `user=${user}`,
     });
     expect(response.statusCode).toBe(200);
     const events: WatchEvent[] = [];
@@ -128,12 +128,12 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
         else if (event.stalenessMs !== null) resolve();
       });
     });
-    return { events, response, person };
+    return { events, response, user };
   }
   const storedEvents = async (id: string) => (await items().history(id)).entries.length;
 
   describe('sync', () => {
-    it('stores every operation that the rules allow, once, also if the request is repeated', async () => {
+    it('stores every operation that the rules allow, once, also if the request is retried', async () => {
       const [id, changes] = [newId(), everyChange()];
       const first = await sync(id, changes);
       expect(first.outcomes).toEqual(changes.map(() => ({ dot: expect.anything() })));
@@ -141,35 +141,33 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       expect(await storedEvents(id)).toBe(changes.length);
     });
 
-    it('counts a key once for each person and entity', async () => {
+    it('counts a key once for each user and entity', async () => {
       const [id, other, change] = [newId(), newId(), update(like)];
       await sync(id, [change]);
-      await bodyOf(
-        await post('sync', syncRequest(id, [change], { person: 'bob' }), { cookie: 'person=bob' }),
-      );
+      await bodyOf(await post('sync', syncRequest(id, [change], { user: 'bob' }), { cookie: 'user=bob' }));
       expect((await sync(id)).value).toMatchObject({ likes: 2 });
       expect((await sync(other, [change])).value).toMatchObject({ likes: 1 });
     });
 
-    it('stores no operation that a rule refuses, or answers with something else than true', async () => {
+    it('stores no operation that a rule rejects, or answers with something else than true', async () => {
       const [fixed, truthy] = [newId('fixed'), newId('truthy-fixed')];
       for (const id of [fixed, truthy])
         for (const change of everyChange())
           expect((await sync(id, [change])).outcomes).toEqual([
-            { refused: expect.stringContaining('You may not'), code: 'permission_denied' },
+            { rejected: expect.stringContaining('You may not'), code: 'permission_denied' },
           ]);
       expect([await storedEvents(fixed), await storedEvents(truthy)]).toEqual([0, 0]);
     });
 
-    it('refuses a change with one refused operation whole, and executes no later one', async () => {
+    it('rejects a change with one rejected operation whole, and executes no later one', async () => {
       const mixed = update(like, { field: 'list', op: 'set', value: 'a' });
       expect(await sync(newId(), [update(like), mixed, update(like)])).toMatchObject({
-        outcomes: [{ dot: {} }, { refused: 'Lists are fixed.' }],
+        outcomes: [{ dot: {} }, { rejected: 'Lists are fixed.' }],
         value: { likes: 1, list: null },
       });
     });
 
-    it('returns only the reason if `read` refuses, whatever is sent', async () => {
+    it('returns only the reason if `read` rejects the entity, whatever is sent', async () => {
       const id = newId('hidden');
       await items().change(id, { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'private' });
       const invalid = [update({ field: 'none', op: 'set' }), update({ ...like, by: 0.5 })];
@@ -193,7 +191,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
         expect((await sync(id, [update(like)])).value).toMatchObject({ likes: 1 });
     });
 
-    it('refuses invalid changes one by one, with reasons that name no region', async () => {
+    it('rejects invalid changes one by one, with reasons that name no region', async () => {
       const id = newId();
       const bounded = ['increment', 'decrement', 'reserve', 'confirm', 'cancel', 'transfer'];
       const invalid: readonly (readonly [string, unknown])[] = [
@@ -214,7 +212,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       ];
       for (const [code, change] of invalid) {
         const { outcomes } = await sync(id, [change, update(like)]);
-        expect(outcomes, JSON.stringify(change)).toEqual([{ code, refused: expect.any(String) }]);
+        expect(outcomes, JSON.stringify(change)).toEqual([{ code, rejected: expect.any(String) }]);
         expect(JSON.stringify(outcomes)).not.toMatch(/\b(us|eu|secret)\b|127\.0/);
       }
       expect(await storedEvents(id)).toBe(0);
@@ -226,7 +224,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       const deep = '['.repeat(20_000) + ']'.repeat(20_000);
       for (const value of ['1e999', deep, '{"__proto__":{"admin":true}}', '1,"__proto__":{"field":"list"}']) {
         const response = await post('sync', body.replace('"?"', value));
-        // Fastify refuses `__proto__` itself.
+        // Fastify rejects `__proto__` itself.
         if (response.statusCode !== 400)
           expect(await bodyOf(response)).toMatchObject({ outcomes: [{ code: 'invalid_request' }] });
       }
@@ -300,16 +298,16 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       expect(await storedEvents(id)).toBe(0);
     });
 
-    it('answer another person, and nobody, with 401', async () => {
+    it('answer another user, and nobody, with 401', async () => {
       const id = newId();
-      for (const [cookie, person] of [
-        ['person=bob', 'ada'],
+      for (const [cookie, user] of [
+        ['user=bob', 'ada'],
         ['', 'ada'],
         ['', ''],
       ]) {
         const responses = [
-          await post('sync', syncRequest(id, [update(like)], { person }), { cookie }),
-          await post('watch', watchRequest([id], { person }), { cookie }),
+          await post('sync', syncRequest(id, [update(like)], { user }), { cookie }),
+          await post('watch', watchRequest([id], { user }), { cookie }),
         ];
         expect(responses.map(({ statusCode }) => statusCode)).toEqual([401, 401]);
       }
@@ -336,7 +334,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       const [open, hidden, other] = [newId(), newId('hidden'), newId()];
       const denied = ['secret', 'none', ...prototypeKeys].map((type) => ({ type, id: open }));
       const entities = [...denied, ...[hidden, '..', open].map((id) => ({ type: 'item', id }))];
-      const { events, person, response } = await watch([], { entities });
+      const { events, user, response } = await watch([], { entities });
       expect(response.headers['access-control-allow-origin']).toBe('*');
       const session = client('us').session();
       await session.secret.change(open, { field: 'code', op: 'set', value: 'x' });
@@ -345,14 +343,14 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
         .poll(() => events)
         .toEqual([
           ...denied.map((entity) => ({ ...entity, denied: 'You may not see this.' })),
-          { type: 'item', id: hidden, denied: `Not for ${person}.` },
+          { type: 'item', id: hidden, denied: `Not for ${user}.` },
           { type: 'item', id: '..', denied: expect.any(String) },
           { type: 'item', id: open, seen: {} },
           { type: 'item', id: open, seen: (await sync(open)).seen },
         ]);
     });
 
-    it('denies lists that `query` refuses, and invalid ones, without ending the stream', async () => {
+    it('denies lists that `query` rejects, and invalid ones, without ending the stream', async () => {
       const byList = { type: 'item', index: 'byList', where: { list: 'a' } };
       const queries = [
         { ...byList, where: { list: 'closed' } },
@@ -374,7 +372,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       expect(events).toContainEqual({ query: 0, denied: 'This list is closed.' });
     });
 
-    it('leaves rows that `read` refuses out of a list, and does not announce their changes', async () => {
+    it('leaves rows that `read` rejects out of a list, and does not announce their changes', async () => {
       const [list, open, hidden] = [newId(), newId(), newId('hidden')];
       for (const id of [open, hidden]) await items().change(id, { field: 'list', op: 'set', value: list });
       const entityStream = await watch([open]);
@@ -397,10 +395,10 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       await expect.poll(() => entityStream.events.at(-1)).toEqual({ type: 'item', id: open, seen });
     });
 
-    it('allows a person 16 streams, and a new one when one has closed', async () => {
+    it('allows a user 16 streams, and a new one when one has closed', async () => {
       const streams = await Promise.all(Array.from({ length: 16 }, () => watch([], {}, 'eve')));
       const open = async () =>
-        (await post('watch', watchRequest([], { person: 'eve' }), { cookie: 'person=eve' })).statusCode;
+        (await post('watch', watchRequest([], { user: 'eve' }), { cookie: 'user=eve' })).statusCode;
       expect(await open()).toBe(429);
       await watch([]);
       streams[0]?.response.destroy();

@@ -1,17 +1,17 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import * as Y from 'yjs';
-import { NoResponse, RequestRefused, type Problem } from '@atoll/client';
+import { NoResponse, RequestRejected, type Problem } from '@atoll/client';
 import type { Heartbeat, SyncChange, SyncResult, WatchEvent } from '@atoll/client/internal';
 import type { LiveRules } from '@atoll/nestjs';
 import { LiveService } from '@atoll/nestjs/internal';
 import { useTwoRegions } from '../two-regions.js';
-import { like, liveDeclaration, update, type LiveDeclaration } from './live-declaration.js';
+import { like, liveSchema, update, type LiveSchema } from './live-schema.js';
 
-const { servers, doors, client, regionOf, everywhere } = useTwoRegions(liveDeclaration);
+const { servers, doors, client, regionOf, everywhere } = useTwoRegions(liveSchema);
 /** A slow response on a busy machine must not cause a failover. */
 const steady = { connectMillis: 30_000 };
 const likeIn = (region: 'us' | 'eu', id: string) => client(region, steady).session().item.change(id, like);
-const allowAll: LiveRules<LiveDeclaration> = { item: { read: () => true, change: () => true } };
+const allowAll: LiveRules<LiveSchema> = { item: { read: () => true, change: () => true } };
 
 /** A service beside us. Its time moves only with `advance`. */
 function startService(rules: object = allowAll) {
@@ -33,8 +33,8 @@ function startService(rules: object = allowAll) {
   const reported: unknown[] = [];
   const service = new LiveService({ atoll, report: (error) => reported.push(error) });
   onTestFinished(() => service.close());
-  const open = (ids: readonly string[], person = 'ada', type = 'item') =>
-    service.watch({ rules, person }, { person, entities: ids.map((id) => ({ type, id })) });
+  const open = (ids: readonly string[], user = 'ada', type = 'item') =>
+    service.watch({ rules, user }, { user, entities: ids.map((id) => ({ type, id })) });
   return {
     us: regionOf(atoll, 'us'),
     eu: regionOf(atoll, 'eu'),
@@ -47,8 +47,8 @@ function startService(rules: object = allowAll) {
         if (timer.atMillis <= nowMillis && timers.delete(timer)) timer.action();
     },
     async sync(id: string, changes: readonly SyncChange[] = [], after = {}) {
-      const body = { person: 'ada', type: 'item', id, after, changes };
-      return (await service.sync({ rules, person: 'ada' }, body)) as SyncResult;
+      const body = { user: 'ada', type: 'item', id, after, changes };
+      return (await service.sync({ rules, user: 'ada' }, body)) as SyncResult;
     },
     /** Resolves after the first heartbeat. */
     async watch(...watched: Parameters<typeof open>) {
@@ -81,13 +81,13 @@ function loseResponse({ us }: ReturnType<typeof startService>, number: number): 
 }
 
 describe('a sync', () => {
-  it('executes nothing in a region that lacks what the page has seen', async () => {
+  it('executes nothing in a region that does not have what the browser has seen', async () => {
     const { sync } = startService();
     const result = await sync('behind', [update(like)], { 'eu~1': 1_000 });
     expect(result).toMatchObject({ isBehind: true, outcomes: [], value: null });
   });
 
-  it('says that the region lacks the observed version, or the text that an update follows', async () => {
+  it('says that the region does not have the observed version, or the text that an update follows', async () => {
     const { sync } = startService();
     const set = { ...update({ field: 'slot', op: 'set', value: 'a' }), observed: { 'eu~1': 1_000 } };
     const doc = new Y.Doc();
@@ -96,10 +96,12 @@ describe('a sync', () => {
     doc.getText('text').insert(1, 'b');
     const second = Buffer.from(Y.encodeStateAsUpdate(doc, before)).toString('base64');
     for (const change of [set, update({ field: 'body', op: 'update', update: second })])
-      expect((await sync('lacking', [change, update(like)])).outcomes).toEqual([{ lacks: true }]);
+      expect((await sync('incomplete', [change, update(like)])).outcomes).toEqual([
+        { missingDependency: true },
+      ]);
   });
 
-  it('repeats all changes in the next region when its region fails, and they count once', async () => {
+  it('retries all changes in the next region when its region fails, and they count once', async () => {
     const service = startService();
     servers.cut();
     loseResponse(service, 2);
@@ -112,18 +114,18 @@ describe('a sync', () => {
     expect(await everywhere(async ({ item }) => (await item.read('moved')).value?.likes)).toEqual([3, 3]);
   });
 
-  it('calls a refusal undecided if the first region may have stored the change', async () => {
+  it('calls a rejection undecided if the first region may have stored the change', async () => {
     let asked = 0;
     const service = startService({
       item: { read: () => true, change: () => (asked += 1) === 1 || 'No more.' },
     });
     loseResponse(service, 1);
     expect((await service.sync('undecided', [update(like)])).outcomes).toEqual([
-      { refused: 'No more.', code: 'permission_denied', isUndecided: true },
+      { rejected: 'No more.', code: 'permission_denied', isUndecided: true },
     ]);
   });
 
-  it('fails if the next region is behind, because the page would take its changes for not stored', async () => {
+  it('fails if the next region is behind, because the browser would take its changes for not stored', async () => {
     const service = startService();
     servers.cut();
     const { seen } = await service.sync('doubt', [update(like)]);
@@ -140,7 +142,7 @@ describe('a sync', () => {
 
   it('takes no change back because the token of the service is wrong', async () => {
     const { us, sync, reported } = startService();
-    const error = new RequestRefused({ code: 'permission_denied', retryable: false } as Problem);
+    const error = new RequestRejected({ code: 'permission_denied', retryable: false } as Problem);
     us.change = () => Promise.reject(error);
     expect((await sync('token', [update(like)])).outcomes).toEqual([{ failed: 'permission_denied' }]);
     expect(reported).toEqual([error]);
@@ -150,7 +152,7 @@ describe('a sync', () => {
 });
 
 describe('a stream', () => {
-  it('ends after a minute, and the next one has no notices if the right was withdrawn', async () => {
+  it('ends after a minute, and the next one has no notifications if the permission was revoked', async () => {
     let isAllowed = true;
     const { watch, advance, timers } = startService({
       item: { read: ({ id }: { id: string }) => id === 'kept' || isAllowed },

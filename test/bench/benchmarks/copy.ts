@@ -1,8 +1,13 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { shardsDefault } from '@atoll/core/events/sharding.js';
-import { initialCopyProgress } from '@atoll/core/lifecycle/copy-progress.js';
+import { initialBootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progress.js';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
-import type { CopyReader, CopySource, CopyStep, CopyTarget } from '@atoll/engine/ports/region-database.js';
+import type {
+  BootstrapReader,
+  BootstrapSource,
+  BootstrapStep,
+  BootstrapTarget,
+} from '@atoll/engine/ports/region-database.js';
 import { openPostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { alternate, atLeast, measure, ratesOf, type Benchmark, type Slice } from '../benchmark.js';
 import { regionSettings, startRegion } from '../region/regions.js';
@@ -16,7 +21,7 @@ const plans = {
 
 const inFlight = 256;
 const target = 0.5;
-const progress = initialCopyProgress(undefined);
+const progress = initialBootstrapProgress(undefined);
 
 /**
  * What the copy of its database costs the writes of a region. The pages are read by another process of the region, from one snapshot
@@ -36,9 +41,9 @@ export const copyBenchmark: Benchmark = {
       context.onEnd(() => log.close());
       return log;
     };
-    const { copySource } = await open(settings.postgresUrl, settings.region);
-    const { copy } = (await open(await context.servers.newDatabase(far), 'copy')).database;
-    await copy.begin(progress);
+    const { bootstrapSource } = await open(settings.postgresUrl, settings.region);
+    const { bootstrap } = (await open(await context.servers.newDatabase(far), 'copy')).database;
+    await bootstrap.begin(progress);
 
     const write = () => measure(context, [region], () => region.write({ inFlight, seconds: plan.seconds }));
     const rowsPerSecond: number[] = [];
@@ -47,7 +52,7 @@ export const copyBenchmark: Benchmark = {
       const beganMillis = performance.now();
       const [slice, rows] = await Promise.all([
         write().finally(() => ended.abort()),
-        copyUntil(ended.signal, copySource, copy),
+        copyUntil(ended.signal, bootstrapSource, bootstrap),
       ]);
       rowsPerSecond.push((rows * 1_000) / (performance.now() - beganMillis));
       return slice;
@@ -66,20 +71,24 @@ export const copyBenchmark: Benchmark = {
 };
 
 /** Copies the tables of one snapshot again and again. @returns the number of rows */
-async function copyUntil(ended: AbortSignal, source: CopySource, copy: CopyTarget): Promise<number> {
+async function copyUntil(
+  ended: AbortSignal,
+  source: BootstrapSource,
+  bootstrap: BootstrapTarget,
+): Promise<number> {
   const { id } = await source.openSnapshot('copy');
-  let steps = (await copy.read())?.steps ?? 0;
+  let steps = (await bootstrap.read())?.steps ?? 0;
   let rows = 0;
   for (let after: string | undefined; !ended.aborted; steps += 1) {
-    const read = (reader: CopyReader) => reader.tables(after, limitsDefault.copyPageBytesMax);
+    const read = (reader: BootstrapReader) => reader.tables(after, limitsDefault.bootstrapPageBytesMax);
     const page = await source.read(id, read);
     assert(page !== undefined, 'the snapshot lasts');
-    const step: CopyStep = {
+    const step: BootstrapStep = {
       progress,
       tables: page.rows,
       ...(after === undefined && { discards: 'tables' }),
     };
-    assert(await copy.store(steps, step), 'one process stores the copy');
+    assert(await bootstrap.store(steps, step), 'one process stores the copy');
     rows += page.count;
     after = page.next;
   }

@@ -1,5 +1,5 @@
 import type { Routes } from '@atoll/api/types.js';
-import { startBalancer } from '@atoll/devstack/regions/balancer.js';
+import { startLoadBalancer } from '@atoll/devstack/regions/load-balancer.js';
 import {
   alternate,
   atMost,
@@ -153,7 +153,7 @@ async function balance({ onEnd }: BenchmarkContext, processes: readonly Addresse
     grpc: Number(grpc.split(':')[1]),
   });
   const client = await freeAddresses();
-  const balancer = await startBalancer({ processes: processes.map(portsOf), client: portsOf(client) });
+  const balancer = await startLoadBalancer({ processes: processes.map(portsOf), client: portsOf(client) });
   onEnd(() => balancer.close());
   await balancer.probe();
   return `http://${client.http}`;

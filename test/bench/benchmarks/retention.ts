@@ -4,8 +4,8 @@ import { rateRow } from '../report.js';
 import { pairedRatios } from '../statistics.js';
 
 const plans = {
-  full: { rounds: 3, seconds: 15, markMillis: 500, orders: 10_000 },
-  smoke: { rounds: 1, seconds: 0.2, markMillis: 50, orders: 200 },
+  full: { rounds: 3, seconds: 15, watermarkMillis: 500, orders: 10_000 },
+  smoke: { rounds: 1, seconds: 0.2, watermarkMillis: 50, orders: 200 },
 };
 
 const inFlight = 256;
@@ -19,9 +19,13 @@ export const retentionBenchmark: Benchmark = {
   name: 'retention',
   async run(context) {
     const plan = plans[context.scale];
-    const { seconds, markMillis } = plan;
+    const { seconds, watermarkMillis } = plan;
     const [settings] = await regionSettings(context, [context.servers.near]);
-    const timing = { markMillis, historyDayMillis: markMillis, retentionCheckMillis: markMillis };
+    const timing = {
+      watermarkMillis,
+      historyDayMillis: watermarkMillis,
+      retentionCheckMillis: watermarkMillis,
+    };
     const region = await startRegion(context, settings, { documents: plan.orders, timing });
     const write = (type: string) =>
       measure(context, [region], () => region.writeOrders({ type, field: 'body', inFlight, seconds }));

@@ -1,6 +1,6 @@
 import { connectAtoll } from '@atoll/client';
 import { serveContender } from '../contender.js';
-import type declaration from '../region/entity-types.js';
+import type schema from '../region/entity-types.js';
 import { batchChanges, documentId, documentLoad } from './documents.js';
 import { closedLoop, openLoop, type ClosedLoop, type LoopResult, type OpenLoop } from './loops.js';
 
@@ -23,7 +23,7 @@ export function openLibraryLoad({ region, url, instances, direct, documents }: L
   // A busy machine must not pass for a process that hangs.
   const patience = { connectMillis: 10_000, timeoutMillis: 60_000 };
   const clients = Array.from({ length: instances }, () =>
-    connectAtoll<typeof declaration>({ regions: { [region]: url }, nearest: region, direct, ...patience }),
+    connectAtoll<typeof schema>({ regions: { [region]: url }, nearest: region, direct, ...patience }),
   );
   let turn = 0;
   const nextId = (): string => documentId(turn++ % documents);

@@ -23,7 +23,7 @@ const orderFields = {
 };
 
 /** `document` is what most benchmarks write to. The orders are for `indexes` and `retention`. The other types have one merge policy each. */
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: {
     document: entity({ fields: { body: lastWriterWins(bodies) } }),
     order: entity({ fields: orderFields }),
@@ -44,9 +44,9 @@ const declaration = defineAtoll({
     note: entity({ fields: { body: text() } }),
   },
 });
-export default declaration;
+export default schema;
 
-export const benchTypes = declaration.entityTypes;
+export const benchTypes = schema.entityTypes;
 
 /** For each merge policy an entity type, and a typical write. */
 export const policyWrites = {

@@ -130,7 +130,7 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
       if (name === 'events_committed_total') counts.committed += by;
       if (name === 'events_received_total') counts.received += by;
       if (name === 'events_published_total') counts.published += by;
-      if (name === 'events_deleted_total') counts.deleted += by;
+      if (name === 'events_compacted_total') counts.deleted += by;
       telemetry.count(name, labels, by);
     };
     return { ...ports, telemetry: { ...telemetry, count } };
@@ -260,7 +260,7 @@ async function waitForShards(engine: RegionProcess, share: number): Promise<Read
   for (;;) {
     const { owned } = await engine.localStatus();
     // A region with a new database refuses requests until the other regions have accepted it.
-    if (owned.length === share && engine.refusal === undefined) return new Set(owned);
+    if (owned.length === share && engine.rejection === undefined) return new Set(owned);
     await sleep(50);
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import {
-  CommitRefused,
+  CommitRejected,
   type EventLog,
   type MutationRow,
   type ShardCommit,
@@ -209,7 +209,7 @@ export function commitContract(opened: Opened): void {
       entities: [entityRow(cart('x'))],
     });
     const otherShard = second.next({ entities: [entityRow(cart('y'), 1)] });
-    await expect(log.commit([again, otherShard])).rejects.toBeInstanceOf(CommitRefused);
+    await expect(log.commit([again, otherShard])).rejects.toBeInstanceOf(CommitRejected);
     expect((await log.prepare({ entities: [cart('x'), cart('y')], mutations: [] })).entities).toEqual([]);
 
     await writer.write({ events: [storedEvent({ dot: { ...dot, seq: 2 }, entity: cart('1') })], lastSeq: 2 });
@@ -224,7 +224,7 @@ export function commitContract(opened: Opened): void {
     const dot = { actor: log.identity.actor, seq: 1 };
     await writer.write({ mutations: [mutationRow(dot, { id: 'm' })] });
     const again = writer.next({ mutations: [mutationRow({ ...dot, seq: 2 }, { id: 'm' })] });
-    await expect(log.commit([again])).rejects.toBeInstanceOf(CommitRefused);
+    await expect(log.commit([again])).rejects.toBeInstanceOf(CommitRejected);
     await writer.write({
       mutations: [
         mutationRow({ actor: otherActor, seq: 1 }, { id: 'm' }),
@@ -258,7 +258,7 @@ export function commitContract(opened: Opened): void {
     const { log } = opened();
     const writer = await Writer.of(log);
     const invalid = writer.next({ entities: [entityRow(cart('a\0b'))] });
-    await expect(log.commit([invalid])).rejects.toBeInstanceOf(CommitRefused);
+    await expect(log.commit([invalid])).rejects.toBeInstanceOf(CommitRejected);
     await writer.write({ entities: [entityRow(cart('a'))] });
   });
 

@@ -8,15 +8,15 @@ import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { IndexPage, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
-import { defineAtoll, entity, type Fields, type IndexDeclaration } from '@atoll/schema';
+import { defineAtoll, entity, type Fields, type IndexSchema } from '@atoll/schema';
 import { eventOf } from '../../properties/make-event.js';
 
 /** The type `cart` with one index, named `it`. */
 export function indexedCart(
   fields: Fields,
-  index: IndexDeclaration,
+  index: IndexSchema,
 ): { readonly type: EntityType; readonly index: IndexDefinition } {
-  const cart = entity({ fields, indexes: { it: index as IndexDeclaration<never, never> } });
+  const cart = entity({ fields, indexes: { it: index as IndexSchema<never, never> } });
   const type = defineAtoll({ entities: { cart } }).entityTypes.get('cart');
   const definition = type?.indexes?.get('it');
   if (!type || !definition) throw new Error('both are declared');

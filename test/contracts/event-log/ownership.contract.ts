@@ -30,10 +30,10 @@ export function ownershipContract(opened: Opened): void {
   test('stores which databases take part in a shard, for its owner', async () => {
     const { log, other } = opened();
     const { ownerEpoch } = await owned(log);
-    const succession = { actor: 'us~2', replaces: ['us~1'], signature: 'signed' };
+    const replacementRecord = { actor: 'us~2', replaces: ['us~1'], signature: 'signed' };
     const actors = {
       isJoined: false,
-      successions: new Map([['us', succession]]),
+      replacementRecords: new Map([['us', replacementRecord]]),
       removed: new Map([['ap', { actors: ['ap~1'], isComplete: true }]]),
       lastSeqs: new Map([['us~1', 7]]),
     };

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
-import type { BaseChange } from '@atoll/engine/ports/retention-log.js';
+import type { BaseSnapshotChange } from '@atoll/engine/ports/retention-log.js';
 import { cart, storedEvent, Writer } from './fixtures.js';
 
 type Opened = () => { readonly log: EventLog };
@@ -17,9 +17,9 @@ async function withEvents(log: EventLog) {
   const owner = { shard: 0, ownerEpoch: (await log.loadShard(0)).fence.ownerEpoch };
   const upTo = new Map([[actor, 3]]);
   const entity = cart('1');
-  const change: BaseChange = {
+  const change: BaseSnapshotChange = {
     entity,
-    base: '"ä"',
+    baseSnapshot: '"ä"',
     events: 2,
     eventsBefore: 0,
     upTo,
@@ -31,21 +31,21 @@ async function withEvents(log: EventLog) {
   return { actor, writer, owner, change, range, stored };
 }
 
-/** Bases replace events, and only the owner of a shard writes them. */
+/** Base snapshots replace events, and only the owner of a shard writes them. */
 export function retentionContract(opened: Opened): void {
-  test('replaces events by a base, and passes on no range with a gap', async () => {
+  test('replaces events by a base snapshot, and passes on no range with a gap', async () => {
     const { log } = opened();
     const { actor, owner, change, range, stored } = await withEvents(log);
     await log.saveCheckpoint({ entity: cart('1'), shard: 0, events: 2, state: '{}' });
-    expect(await log.deleteEvents(owner, [change])).toBe(2);
+    expect(await log.compactEvents(owner, [change])).toBe(2);
     expect(await stored()).toEqual([2, 4, 5]);
-    expect(await log.bases([cart('2'), cart('1')], Infinity)).toEqual([undefined, '"ä"']);
-    expect(await log.bases([cart('1'), cart('2')], 1)).toEqual(['"ä"']);
+    expect(await log.baseSnapshots([cart('2'), cart('1')], Infinity)).toEqual([undefined, '"ä"']);
+    expect(await log.baseSnapshots([cart('1'), cart('2')], 1)).toEqual(['"ä"']);
     expect(await log.checkpoint(cart('1'))).toBeUndefined();
-    expect(await log.lastDeleted()).toEqual([
+    expect(await log.lastCompacted()).toEqual([
       { shard: 0, type: 'cart', dot: { actor, seq: 3 }, untilMillis: 7 },
     ]);
-    expect(await log.lastDeleted(1)).toEqual([]);
+    expect(await log.lastCompacted(1)).toEqual([]);
     expect(await log.rangeBytes(range)).toHaveLength(0);
     expect(await log.rangeBytes({ ...range, from: 2 })).toHaveLength(1);
     expect(await log.entitiesIn({ shard: 0, actor, from: 1, to: 4 }, 'cart')).toEqual(['2']);
@@ -68,25 +68,25 @@ export function retentionContract(opened: Opened): void {
     expect(await log.erasuresOf(cart('2'))).toEqual([]);
   });
 
-  test('leaves kept events until a later base, and a checkpoint that is ahead', async () => {
+  test('leaves kept events until a later base snapshot, and a checkpoint that is ahead', async () => {
     const { log } = opened();
     const { actor, owner, change, stored } = await withEvents(log);
     await log.saveCheckpoint({ entity: cart('1'), shard: 0, events: 3, state: '{}' });
-    await log.deleteEvents(owner, [{ ...change, kept: [{ actor, seq: 1 }] }]);
+    await log.compactEvents(owner, [{ ...change, kept: [{ actor, seq: 1 }] }]);
     expect(await stored()).toEqual([1, 2, 4, 5]);
     expect(await log.checkpoint(cart('1'))).toBeDefined();
-    await log.deleteEvents(owner, [{ ...change, events: 3, eventsBefore: 2, upTo: new Map([[actor, 5]]) }]);
+    await log.compactEvents(owner, [{ ...change, events: 3, eventsBefore: 2, upTo: new Map([[actor, 5]]) }]);
     expect(await stored()).toEqual([2, 4]);
   });
 
-  test('deletes nothing for a former owner, or after another base than the expected one', async () => {
+  test('compacts nothing for a former owner, or after another base snapshot than the expected one', async () => {
     const { log } = opened();
     const { actor, owner, change, stored } = await withEvents(log);
-    expect(await log.deleteEvents({ ...owner, ownerEpoch: owner.ownerEpoch - 1 }, [change])).toBe(0);
-    expect(await log.deleteEvents(owner, [{ ...change, eventsBefore: 1 }])).toBe(0);
-    expect(await log.lastDeleted()).toEqual([]);
-    await log.deleteEvents(owner, [change]);
-    expect(await log.deleteEvents(owner, [{ ...change, events: 3, upTo: new Map([[actor, 5]]) }])).toBe(0);
+    expect(await log.compactEvents({ ...owner, ownerEpoch: owner.ownerEpoch - 1 }, [change])).toBe(0);
+    expect(await log.compactEvents(owner, [{ ...change, eventsBefore: 1 }])).toBe(0);
+    expect(await log.lastCompacted()).toEqual([]);
+    await log.compactEvents(owner, [change]);
+    expect(await log.compactEvents(owner, [{ ...change, events: 3, upTo: new Map([[actor, 5]]) }])).toBe(0);
     expect(await stored()).toEqual([2, 4, 5]);
   });
 
@@ -99,16 +99,16 @@ export function retentionContract(opened: Opened): void {
     expect(await log.deleteDiscarded(owner, { type: 'cart' }, change.upTo)).toBe(1);
     expect(await stored()).toEqual([1, 3, 4, 5]);
     expect(await log.discarded({ limit: 10 })).toMatchObject([{ dot: { seq: 4 } }]);
-    expect(await log.lastDeleted(0)).toMatchObject([{ dot: { seq: 2 } }]);
+    expect(await log.lastCompacted(0)).toMatchObject([{ dot: { seq: 2 } }]);
   });
 
-  test('keeps the newest marks, and the progress of each type', async () => {
+  test('keeps the newest watermarks, and the progress of each type', async () => {
     const { log } = opened();
     const { owner, change } = await withEvents(log);
-    const mark = (createdMillis: number) => ({ cursors: change.upTo, createdMillis });
-    for (const millis of [1, 2, 3]) await log.addMark(owner, mark(millis), 1);
-    await log.addMark({ ...owner, ownerEpoch: owner.ownerEpoch - 1 }, mark(4), 1);
-    expect(await log.marks(0, [1, 0, 2])).toEqual([mark(2), mark(3), undefined]);
+    const watermark = (createdMillis: number) => ({ cursors: change.upTo, createdMillis });
+    for (const millis of [1, 2, 3]) await log.addWatermark(owner, watermark(millis), 1);
+    await log.addWatermark({ ...owner, ownerEpoch: owner.ownerEpoch - 1 }, watermark(4), 1);
+    expect(await log.watermarks(0, [1, 0, 2])).toEqual([watermark(2), watermark(3), undefined]);
     for (const passed of [emptyVector, change.upTo]) await log.saveRetentionProgress(owner, 'cart', passed);
     expect(await log.retentionProgress(0)).toEqual(new Map([['cart', change.upTo]]));
   });

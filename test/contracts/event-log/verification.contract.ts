@@ -69,7 +69,7 @@ export function verificationContract(opened: Opened): void {
     expect(await read(10, 1)).toHaveLength(1);
   });
 
-  test('replaces row and base only at the expected fence and base, and deletes the checkpoint', async () => {
+  test('replaces row and base snapshot only at the expected fence and base snapshot, and deletes the checkpoint', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);
     const entity = cart('1');
@@ -82,11 +82,11 @@ export function verificationContract(opened: Opened): void {
       shard: 0,
       fence,
       row,
-      baseBefore: undefined,
-      base: { state: '{"base":1}', events: 1 },
+      baseSnapshotBefore: undefined,
+      baseSnapshot: { state: '{"baseSnapshot":1}', events: 1 },
     };
     expect(await log.replaceEntity({ ...change, fence: { ...fence, batch: fence.batch - 1 } })).toBe(false);
-    expect(await log.replaceEntity({ ...change, baseBefore: '{}' })).toBe(false);
+    expect(await log.replaceEntity({ ...change, baseSnapshotBefore: '{}' })).toBe(false);
     expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([entityRow(entity)]);
     expect(await log.replaceEntity(change)).toBe(true);
     expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
@@ -94,7 +94,12 @@ export function verificationContract(opened: Opened): void {
     ]);
     expect(await log.checkpoint(entity)).toBeUndefined();
     expect(
-      await log.replaceEntity({ ...change, row: undefined, baseBefore: '{"base":1}', base: undefined }),
+      await log.replaceEntity({
+        ...change,
+        row: undefined,
+        baseSnapshotBefore: '{"baseSnapshot":1}',
+        baseSnapshot: undefined,
+      }),
     ).toBe(true);
     expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
       { entity, shard: 0, state: '', value: null },

@@ -29,7 +29,7 @@ interface Target {
 }
 
 export interface LatencyPlan {
-  /** Serves `test/histories/declaration.ts`. */
+  /** Serves `test/histories/schema.ts`. */
   readonly harness: FaultHarness;
   readonly matrix: DelayMatrix;
   /** Measurements per operation and region. */

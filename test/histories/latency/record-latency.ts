@@ -25,7 +25,7 @@ export async function recordLatency(
   const harness = await openFaultHarness(stack.descriptor, {
     regions,
     latency: 'global',
-    declaration: compiledModule('histories/declaration.js'),
+    schema: compiledModule('histories/schema.js'),
   });
   let rows: readonly LatencyRow[];
   try {

@@ -6,7 +6,7 @@ import {
   readLinks,
   readQuarantine,
   readTopology,
-  type ExpectedSystem,
+  type ExpectedDeployment,
   type RegionClient,
 } from '@atoll/client/admin';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
@@ -30,10 +30,10 @@ type Environment = Readonly<Record<string, string>>;
 
 /** What a region process reads when it starts. */
 interface RegionSettings {
-  /** Path of the compiled declaration, or one for each process. Default: `test/integration/faults/declaration.ts`. */
-  readonly declaration?: string | readonly string[];
+  /** Path of the compiled schema, or one for each process. Default: `test/integration/faults/schema.ts`. */
+  readonly schema?: string | readonly string[];
   /** The regions that replicate with each other. Default: all regions of the harness. */
-  readonly members?: readonly string[];
+  readonly configured?: readonly string[];
   /** Further environment variables. */
   readonly environment?: Environment;
 }
@@ -80,8 +80,8 @@ export interface FaultHarness extends StackFaults {
   restart(region: string, settings?: RegionSettings): Promise<void>;
   /** Waits until the processes of a region are ready. */
   ready(region: string): Promise<void>;
-  /** Stops a region, and gives it a new database: an empty one, or a copy of the one at a URL. */
-  replaceDatabase(region: string, copyOf?: string): Promise<void>;
+  /** Stops a region, and gives it a new database: an empty one, or a clone of the one at a URL. */
+  replaceDatabase(region: string, cloneOf?: string): Promise<void>;
   /** Stops a region for good, and restarts the others with settings that do not name it. Resolves when they are ready. */
   takeOut(region: string): Promise<void>;
   /** The environment variables of the first process of a region. */
@@ -112,19 +112,19 @@ interface Service {
   readonly name: string;
   readonly ports: RegionProcessSettings['ports'];
   /** Of the client. */
-  readonly system: ExpectedSystem;
+  readonly deployment: ExpectedDeployment;
   readonly client: RegionClient;
   readonly logFile: string;
   latest?: RegionProcess;
 }
 
 const readyMillisMax = 60_000;
-/** Each poll opens a connection, and takes processor time from the processes that start. */
+/** Each poll opens a connection, and takes CPU time from the processes that start. */
 const pollMillis = 75;
 /** Longer than a process allows itself. */
 const graceMillis = 6_000;
 const logLinesShown = 12;
-const declarationDefault = compiledModule('integration/faults/declaration.js');
+const schemaDefault = compiledModule('integration/faults/schema.js');
 
 /** Starts regions, and waits until they are ready. They use new databases and keys, so they ignore the events of other suites. */
 export async function openFaultHarness(
@@ -153,15 +153,15 @@ async function planRegion(stack: DevStack, region: string, options: FaultHarness
     const ports = processPorts(stack, region, index);
     if (ports === undefined) throw new Error(`no ports for process ${index} of ${region}`);
     const name = `${region}-${index + 1}`;
-    const system = {};
+    const deployment = {};
     const client = createRegionClient({
       region,
-      system,
+      deployment,
       url: `http://127.0.0.1:${ports.http}`,
       timeoutMillis: 4_000,
     });
     const logFile = join(stack.descriptor.logDirectory, `${name}-${randomBytes(3).toString('hex')}.log`);
-    return { region, name, ports, system, client, logFile };
+    return { region, name, ports, deployment, client, logFile };
   });
   return { database: await OwnDatabase.create(stack.descriptor, region), settings: options, services };
 }
@@ -195,19 +195,18 @@ function createHarness(
   function settingsOf(service: Service): RegionProcessSettings {
     const { region, ports } = service;
     const { database, settings, services: ofRegion } = regionOf(region);
-    const { declaration: given, members = regions } = settings;
-    const declaration =
-      (typeof given === 'object' ? given[ofRegion.indexOf(service)] : given) ?? declarationDefault;
+    const { schema: given, configured = regions } = settings;
+    const schema = (typeof given === 'object' ? given[ofRegion.indexOf(service)] : given) ?? schemaDefault;
     const environment = { ATOLL_POSTGRES_URL: database.url, ...settings.environment };
-    return { stack, region, keys, ports, members, declaration, environment };
+    return { stack, region, keys, ports, configured, schema, environment };
   }
 
   /** Starts a process, or continues it if it is paused. */
   async function launch(service: Service): Promise<void> {
     if (service.latest?.isRunning()) return service.latest.signal('SIGCONT');
     const { name, logFile } = service;
-    // New settings can name another system.
-    service.system.name = undefined;
+    // New settings can name another deployment.
+    service.deployment.name = undefined;
     const started = await startRegionProcess({
       ...settingsOf(service),
       name,
@@ -268,18 +267,18 @@ function createHarness(
     shutDown,
     restart,
     ready: (region) => each(region, untilReady),
-    async replaceDatabase(name, copyOf) {
+    async replaceDatabase(name, cloneOf) {
       const region = regionOf(name);
       await shutDown(name);
       await region.database.drop();
       region.database = await OwnDatabase.create(stack.descriptor, name);
-      if (copyOf !== undefined) await region.database.copyFrom(copyOf);
+      if (cloneOf !== undefined) await region.database.copyFrom(cloneOf);
     },
     async takeOut(region) {
       await shutDown(region);
-      const members = regions.filter((other) => other !== region);
-      await Promise.all(members.map((other) => restart(other, { members })));
-      await Promise.all(members.map((other) => each(other, untilReady)));
+      const configured = regions.filter((other) => other !== region);
+      await Promise.all(configured.map((other) => restart(other, { configured })));
+      await Promise.all(configured.map((other) => each(other, untilReady)));
     },
     environmentOf: (region) => regionEnvironment(settingsOf(serviceOf(region))),
     dataDirectory: (region) => join(dirname(stack.descriptor.controlSocket), 'data', region),
@@ -308,7 +307,7 @@ function createHarness(
   };
 }
 
-/** A stack refuses to start a server that is not its own. */
+/** A stack does not start a server that is not its own. */
 function ignoreExternal(error: unknown): void {
   if (!(error instanceof DevStackError) || error.code !== 'bad_option') throw error;
 }

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, inject, it } from 'vitest';
-import { incompleteWrite, newMutationId, RequestRefused } from '@atoll/client';
+import { incompleteWrite, newMutationId, RequestRejected } from '@atoll/client';
 import {
   handOver,
   readTopology,
@@ -32,12 +32,12 @@ const rounds = sized({ short: 3, full: 10 });
 
 let harness: FaultHarness;
 beforeAll(async () => {
-  const declaration = compiledModule('histories/declaration.js');
+  const schema = compiledModule('histories/schema.js');
   harness = await openFaultHarness(inject('devStack'), {
     regions,
     latency: 'global',
     processes: { us: 2 },
-    declaration,
+    schema,
   });
   await until(() => areAllFresh());
 }, 2 * minute);
@@ -68,12 +68,12 @@ function write(client: RegionClient, entity: EntityRef, options: Partial<WriteOp
 const writeIn = (region: string, entity: EntityRef, options: Partial<WriteOptions> = {}) =>
   write(harness.client(region), entity, options);
 
-async function errorOf(work: Promise<unknown>): Promise<RequestRefused> {
+async function errorOf(work: Promise<unknown>): Promise<RequestRejected> {
   const error = await work.then(
     () => undefined,
     (thrown: unknown) => thrown,
   );
-  if (error instanceof RequestRefused) return error;
+  if (error instanceof RequestRejected) return error;
   throw error instanceof Error ? error : new Error('the operation succeeded');
 }
 
@@ -136,7 +136,7 @@ describe('levels on real regions with real delays', () => {
   );
 
   it(
-    'return every write that a majority acknowledged from a quorum read, with one region cut off',
+    'return every write that a majority acknowledged from a quorum read, with one region partitioned',
     async () => {
       await cutBetween(harness.stack, 'us', 'ap');
       await cutBetween(harness.stack, 'eu', 'ap');
@@ -244,10 +244,10 @@ describe('levels on real regions with real delays', () => {
         }
       }
       await until(() => performance.now() - writtenAt > 2_500);
-      const refused = await errorOf(
-        harness.client('us').read(entity, { consistency: 'bounded;max=2000ms;else=refuse' }),
+      const rejected = await errorOf(
+        harness.client('us').read(entity, { consistency: 'bounded;max=2000ms;else=reject' }),
       );
-      expect(refused.code).toBe('too_stale');
+      expect(rejected.code).toBe('too_stale');
       const bounded = { consistency: 'bounded;max=2000ms', maxWaitMillis: 500 };
       expect((await errorOf(harness.client('us').read(entity, bounded))).code).toBe('too_stale');
       await healAll(harness.stack);

@@ -22,8 +22,8 @@ const operations = [{ field: 'count', op: 'increment', by: 1 }];
 
 let harness: FaultHarness;
 beforeAll(async () => {
-  const declaration = compiledModule('histories/declaration.js');
-  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'none', declaration });
+  const schema = compiledModule('histories/schema.js');
+  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'none', schema });
 }, 2 * minute);
 afterAll(() => harness?.close(), minute);
 

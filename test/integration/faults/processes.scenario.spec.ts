@@ -132,7 +132,7 @@ async function changeTicket(
     );
 }
 
-/** Repeats one command. An attempt that fails may be stored, and a new command would not find its units any more. */
+/** Retries one command. An attempt that fails may be stored, and a new command would not find its units any more. */
 async function untilTicketChanged(region: string, op: string, by: number): Promise<void> {
   const mutationId = newMutationId(region);
   await until(async () => (await changeTicket(region, op, by, mutationId)) === 'ok');

@@ -17,7 +17,7 @@ const pairs = regions.flatMap((cluster) =>
 /** Topics whose records are published again. Each region has one on each other cluster. */
 const republished = pairs.slice(0, sized({ short: 1, full: pairs.length }));
 const perSecond = sized({ short: 200, full: 220 });
-const commandsDuringCut = sized({ short: 200, full: 2_000 });
+const commandsDuringPartition = sized({ short: 200, full: 2_000 });
 
 let harness: FaultHarness;
 beforeAll(async () => {
@@ -33,7 +33,7 @@ async function killAndStart(region: string): Promise<void> {
   await waitFor(async () => (await harness.counter(region, 'events_received_total')) > 100);
   await harness.kill(region);
   await harness.start(region);
-  // Records are repeated only to a process that reads already: it would otherwise begin after them.
+  // Records are redelivered only to a process that reads already: it would otherwise begin after them.
   const fromKafka = async (): Promise<number> =>
     (await harness.counter(region, 'events_received_total')) -
     (await harness.counter(region, 'events_fetched_total'));
@@ -41,7 +41,7 @@ async function killAndStart(region: string): Promise<void> {
 }
 
 /** The number of events in a topic depends on the speed of the machine. It can even be 0 shortly after a start. */
-async function repeatRecords(topic: (typeof pairs)[number], sinceMillis: number): Promise<void> {
+async function redeliverRecords(topic: (typeof pairs)[number], sinceMillis: number): Promise<void> {
   const redelivered = (): Promise<number> => harness.counter(topic.cluster, 'events_redelivered_total');
   const before = await redelivered();
   let events = 0;
@@ -52,16 +52,16 @@ async function repeatRecords(topic: (typeof pairs)[number], sinceMillis: number)
 }
 
 it(
-  'loses nothing and applies nothing twice when a region is killed, records are repeated and links cut in one direction',
+  'loses nothing and applies nothing twice when a region is killed, records are redelivered and links cut in one direction',
   async () => {
     const sinceMillis = Date.now();
     const load = await startRetailLoad(harness, { perSecond, clientsPerRegion: 6 });
     try {
       await load.untilSucceeded(300);
       await killAndStart('eu');
-      for (const topic of republished) await repeatRecords(topic, sinceMillis);
+      for (const topic of republished) await redeliverRecords(topic, sinceMillis);
       await cutBetween(harness.stack, 'us', 'eu', true);
-      await load.untilSucceeded(commandsDuringCut);
+      await load.untilSucceeded(commandsDuringPartition);
       await healBetween(harness.stack, 'us', 'eu');
       await load.untilSucceeded(200);
     } finally {
@@ -115,7 +115,7 @@ it(
 );
 
 it(
-  'counts a command once that was retried in another region during a cut',
+  'counts a command once that was retried in another region during a partition',
   async () => {
     const entity = newPost('retried');
     for (const other of ['eu', 'ap']) await cutBetween(harness.stack, 'us', other);

@@ -40,14 +40,14 @@ interface Scenario {
 }
 
 /** Eventual types share their shards with strong ones, so the histories of all levels include handovers. No link is cut at these times. */
-const handoversBetweenCuts: readonly FaultStep[] = [
+const handoversBetweenPartitions: readonly FaultStep[] = [
   { at: 0.2, act: (faults) => faults.handOver('us', 'planned') },
   { at: 0.34, act: (faults) => faults.handOver('eu', 'forced') },
 ];
 
 const links: Scenario = {
   name: 'cut and delayed links',
-  steps: [...faultPlans.links, ...handoversBetweenCuts].toSorted((a, b) => a.at - b.at),
+  steps: [...faultPlans.links, ...handoversBetweenPartitions].toSorted((a, b) => a.at - b.at),
   plans: [...historyPlans, control],
   seconds: sized({ short: 7, full: 45 }),
 };
@@ -80,7 +80,7 @@ beforeAll(async () => {
   harness = await openFaultHarness(inject('devStack'), {
     regions,
     latency: { default: normalDelay, links: {} },
-    declaration: compiledModule('histories/declaration.js'),
+    schema: compiledModule('histories/schema.js'),
   });
 }, 5 * minute);
 afterAll(async () => {

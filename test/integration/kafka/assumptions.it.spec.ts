@@ -44,15 +44,15 @@ beforeAll(async () => {
 }, 300_000);
 afterAll(() => broker.stop());
 
-/** A broker learns of a new topic, setting or right a moment after the request that made it. */
+/** A broker learns of a new topic, setting or permission a moment after the request that made it. */
 const eventually = <T>(check: () => T | Promise<T>): Promise<T> =>
   vi.waitFor(check, { timeout: 100_000, interval: 250 });
 
-/** The settings of us in a new system, which has topics of its own. */
-function newSystem(more: Partial<KafkaSettings> = {}): KafkaSettings & { readonly system: string } {
-  const system = `s${randomBytes(4).toString('hex')}`;
+/** The settings of us in a new deployment, which has topics of its own. */
+function newDeployment(more: Partial<KafkaSettings> = {}): KafkaSettings & { readonly deployment: string } {
+  const deployment = `s${randomBytes(4).toString('hex')}`;
   const brokers = { us: [broker.addresses.plain] };
-  return { driver: 'platformatic', region: 'us', brokers, shards, clientId: system, ...more, system };
+  return { driver: 'platformatic', region: 'us', brokers, shards, clientId: deployment, ...more, deployment };
 }
 
 const secured = (address: string, security: ClusterSecurity = {}): Partial<KafkaSettings> => ({
@@ -114,12 +114,12 @@ function readOwnTopic(transport: KafkaTransport): Receiver {
   return receiver;
 }
 
-/** Processes of the real program, in a new system. */
+/** Processes of the real region service, in a new deployment. */
 async function programs(
   { onTestFinished, onTestFailed }: TestContext,
   kafka: Readonly<Record<string, string>>,
 ) {
-  const { system } = newSystem();
+  const { deployment } = newDeployment();
   const regions = Object.keys(kafka);
   const keys = createRegionKeys(regions);
   const pairs = (entries: readonly (readonly [string, string])[]): string =>
@@ -135,7 +135,7 @@ async function programs(
     const env = {
       PATH: process.env.PATH,
       NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE,
-      ATOLL_SYSTEM: system,
+      ATOLL_DEPLOYMENT: deployment,
       ATOLL_REGION: region,
       ATOLL_SHARDS: String(shards),
       ATOLL_POSTGRES_URL: database.url,
@@ -144,7 +144,7 @@ async function programs(
       ...(regions.length > 1 && { ATOLL_PEERS: pairs(grpc.filter(([name]) => name !== region)) }),
       ATOLL_HTTP: address,
       ATOLL_GRPC: new Map(grpc).get(region),
-      ATOLL_CONFIG: compiledModule('api/declaration.js'),
+      ATOLL_CONFIG: compiledModule('api/schema.js'),
       ...keyEnvironment(region, keys),
     };
     const get = (url: string) => sendRequest(http, { method: 'GET', url });
@@ -181,21 +181,21 @@ async function programs(
       },
     };
   }
-  return { system, prepare };
+  return { deployment, prepare };
 }
 
 describe.concurrent('Kafka', () => {
-  it('with its default size limit, compression and added partitions delays no write of the program for ever', async (context) => {
-    const { system, prepare } = await programs(context, { us: broker.addresses.plain, eu: otherCluster });
+  it('with its default size limit, compression and added partitions delays no write of the region service for ever', async (context) => {
+    const { deployment, prepare } = await programs(context, { us: broker.addresses.plain, eu: otherCluster });
     const other = await connectAdmin(otherCluster);
     context.onTestFinished(() => other.disconnect());
     await createTopic(
-      topicOf('us', system),
+      topicOf('us', deployment),
       { 'compression.type': 'lz4', 'max.message.bytes': '1048588' },
       shards,
       other,
     );
-    await createTopic(topicOf('eu', system), { 'compression.type': 'lz4', ...largeEnough });
+    await createTopic(topicOf('eu', deployment), { 'compression.type': 'lz4', ...largeEnough });
     const [us, eu] = [await prepare('us', 'platformatic'), await prepare('eu', 'kafkajs')];
     const first = us.start();
     eu.start();
@@ -222,13 +222,15 @@ describe.concurrent('Kafka', () => {
       expect(metrics).toMatch(/^atoll_publish_backlog\{.*to="eu".*\} 0$/m);
     });
 
-    await broker.admin.createPartitions({ topicPartitions: [{ topic: topicOf('us', system), count: 5 }] });
+    await broker.admin.createPartitions({
+      topicPartitions: [{ topic: topicOf('us', deployment), count: 5 }],
+    });
     const about = (pattern: RegExp): readonly string[] =>
       first.complaints().filter((line) => pattern.test(line));
     await eventually(() => expect(about(/5 partitions for 2 shards/)).toHaveLength(1));
     await eventually(() => expect(about(/max\.message\.bytes is 1048588/)).toHaveLength(1));
     for (const region of [us, eu])
-      expect(await region.metrics()).not.toMatch(/^atoll_records_refused_total\{.*unproven.*\} [1-9]/m);
+      expect(await region.metrics()).not.toMatch(/^atoll_records_rejected_total\{.*unproven.*\} [1-9]/m);
 
     await first.stop('SIGINT');
     us.start();
@@ -240,7 +242,7 @@ describe.concurrent('Kafka', () => {
     );
   });
 
-  it('that requires credentials is named once in the log of the program, and in its status', async (context) => {
+  it('that requires credentials is named once in the log of the region service, and in its status', async (context) => {
     const us = await (await programs(context, { us: broker.addresses.plain })).prepare('us', 'platformatic');
     const first = us.start();
     await us.untilReady();
@@ -259,9 +261,9 @@ describe.concurrent('Kafka', () => {
   });
 
   for (const driver of driverNames) {
-    it(`that refuses the timestamps of ${driver} is reported once`, async (context) => {
-      const settings = newSystem({ driver });
-      await createTopic(topicOf('us', settings.system), {
+    it(`that rejects the timestamps of ${driver} is reported once`, async (context) => {
+      const settings = newDeployment({ driver });
+      await createTopic(topicOf('us', settings.deployment), {
         ...largeEnough,
         'message.timestamp.before.max.ms': '0',
         'message.timestamp.after.max.ms': '0',
@@ -279,28 +281,28 @@ describe.concurrent('Kafka', () => {
     });
 
     it(`that does not let ${driver} read is reported once, and read as soon as it does`, async (context) => {
-      const settings = newSystem({ ...withLogin(), driver });
-      const prefix = kafkaPrefixOf(settings.system);
+      const settings = newDeployment({ ...withLogin(), driver });
+      const prefix = kafkaPrefixOf(settings.deployment);
       await broker.allow('GROUP', prefix, ['READ']);
       await broker.allow('TOPIC', prefix, ['CREATE', 'WRITE', 'DESCRIBE_CONFIGS']);
-      await expectProblems(settings, /lacks rights: Read on/);
+      await expectProblems(settings, /is missing permissions: Read on/);
       const { transport, publish, reports, logged } = await open(context, settings);
       await eventually(() => publish(record('a')));
       const receiver = readOwnTopic(transport);
-      await reports(/^error: the account lacks rights: Read on .*events\.us, .*control/);
+      await reports(/^error: the account is missing permissions: Read on .*events\.us, .*control/);
       await eventually(() => expect(transport.isConnected()).toBe(false));
       await broker.allow('TOPIC', prefix, ['READ']);
       await eventually(() => expect(receiver.distinctValues('us', 0)).toEqual(['a']));
       await reports();
       expect(transport.isConnected()).toBe(true);
-      expect(logged.filter((line) => /right/.test(line))).toHaveLength(1);
+      expect(logged.filter((line) => /permission/.test(line))).toHaveLength(1);
     });
 
     it(`takes the other records of ${driver} if one is too large, also where its settings cannot be read`, async (context) => {
-      const settings = newSystem({ ...withLogin(), driver });
-      await createTopic(topicOf('us', settings.system), {});
-      await broker.allow('GROUP', kafkaPrefixOf(settings.system), ['READ']);
-      await broker.allow('TOPIC', kafkaPrefixOf(settings.system), ['CREATE', 'READ', 'WRITE']);
+      const settings = newDeployment({ ...withLogin(), driver });
+      await createTopic(topicOf('us', settings.deployment), {});
+      await broker.allow('GROUP', kafkaPrefixOf(settings.deployment), ['READ']);
+      await broker.allow('TOPIC', kafkaPrefixOf(settings.deployment), ['CREATE', 'READ', 'WRITE']);
       await expectProblems(settings, /DescribeConfigs/);
       const { transport, publish, reports } = await open(context, settings);
       await eventually(() =>
@@ -310,13 +312,13 @@ describe.concurrent('Kafka', () => {
       await eventually(() =>
         expect([0, 1].map((shard) => receiver.distinctValues('us', shard))).toEqual([['a', 'b'], ['c']]),
       );
-      await reports(/DescribeConfigs/, /^warning: .*refused a record of 2000000 bytes.*max\.message\.bytes/);
+      await reports(/DescribeConfigs/, /^warning: .*rejected a record of 2000000 bytes.*max\.message\.bytes/);
     });
 
     it(`with each compression.type is read by ${driver}`, async (context) => {
       for (const compression of ['gzip', 'snappy', 'lz4', 'zstd']) {
-        const settings = newSystem({ driver });
-        await createTopic(topicOf('us', settings.system), {
+        const settings = newDeployment({ driver });
+        await createTopic(topicOf('us', settings.deployment), {
           ...largeEnough,
           'compression.type': compression,
           'message.timestamp.type': 'LogAppendTime',
@@ -341,8 +343,8 @@ describe.concurrent('Kafka', () => {
     });
 
     it(`gets no record of ${driver} in a wrong partition after a topic was created again with too few`, async (context) => {
-      const settings = newSystem({ driver });
-      const topic = topicOf('us', settings.system);
+      const settings = newDeployment({ driver });
+      const topic = topicOf('us', settings.deployment);
       const { publish, reports } = await open(context, settings);
       await eventually(() => publish(record('a', 1)));
       await broker.admin.deleteTopics({ topics: [topic] });
@@ -357,19 +359,19 @@ describe.concurrent('Kafka', () => {
   }
 
   it('gets its control topic again after it was deleted', async (context) => {
-    const settings = newSystem();
+    const settings = newDeployment();
     const { transport } = await open(context, settings);
     const write = (): Promise<void> => transport.writeControlRecord('us', Uint8Array.of(1), Uint8Array.of(2));
     await eventually(write);
-    await broker.admin.deleteTopics({ topics: [controlTopicOf(settings.system)] });
+    await broker.admin.deleteTopics({ topics: [controlTopicOf(settings.deployment)] });
     await eventually(async () =>
-      expect(await broker.admin.listTopics()).not.toContain(controlTopicOf(settings.system)),
+      expect(await broker.admin.listTopics()).not.toContain(controlTopicOf(settings.deployment)),
     );
     await eventually(write);
   });
 
-  it('gets a topic without its settings if it refuses them', async () => {
-    const name = topicOf('us', newSystem().system);
+  it('gets a topic without its settings if it rejects them', async () => {
+    const name = topicOf('us', newDeployment().deployment);
     await createTopics('test', { brokers: [broker.addresses.plain] }, [
       { name, partitions: 1, replicationFactor: 1, config: { 'not.allowed': '1' } },
     ]);
@@ -381,21 +383,23 @@ describe.concurrent('the check of Kafka', () => {
   const { cert: ca } = certificate;
 
   it('finds nothing and creates nothing before the first start, and finds nothing after it', async (context) => {
-    const settings = newSystem({
+    const settings = newDeployment({
       brokers: { us: [broker.addresses.mutual], eu: [otherCluster] },
       security: { us: { tls: { ca, ...certificate } } },
     });
-    await expectProblems(settings, /lacks rights: Describe and Read and Write on .*events\.us/);
+    await expectProblems(settings, /is missing permissions: Describe and Read and Write on .*events\.us/);
     const allowed = { ...settings, brokers: { ...settings.brokers, us: [broker.addresses.tls] } };
     await expectProblems(allowed);
-    expect((await broker.admin.listTopics()).filter((name) => name.includes(settings.system))).toEqual([]);
+    expect((await broker.admin.listTopics()).filter((name) => name.includes(settings.deployment))).toEqual(
+      [],
+    );
     await open(context, allowed);
     await expectProblems(allowed);
   });
 
   it.each<[keyof SecuredBroker['addresses'], ClusterSecurity, RegExp]>([
     ['sasl', {}, /require credentials \(SASL with PLAIN\).*ATOLL_KAFKA_SASL with the mechanism plain/],
-    ['sasl', { sasl: { ...login, password: 'wrong' } }, /refuse the password of the account atoll/],
+    ['sasl', { sasl: { ...login, password: 'wrong' } }, /reject the password of the account atoll/],
     [
       'sasl',
       { sasl: { ...login, mechanism: 'scram-sha-512' } },
@@ -410,40 +414,47 @@ describe.concurrent('the check of Kafka', () => {
     ['misleading', {}, /which leads to another cluster/],
   ])('names why it cannot use the listener %s (%#)', async (listener, security, cause) => {
     await expectProblems(
-      newSystem(secured(broker.addresses[listener], security)),
+      newDeployment(secured(broker.addresses[listener], security)),
       new RegExp(`^error: .*${cause.source}`),
     );
   });
 
   it('names an address without a broker', async () => {
-    await expectProblems(newSystem(secured('127.0.0.1:1')), /^error: no broker responds at 127.0.0.1:1/);
+    await expectProblems(newDeployment(secured('127.0.0.1:1')), /^error: no broker responds at 127.0.0.1:1/);
   });
 
-  it('names each right that is missing', async (context) => {
-    const settings = newSystem({ ...withLogin(), driver: 'kafkajs' });
-    const prefix = kafkaPrefixOf(settings.system);
+  it('names each permission that is missing', async (context) => {
+    const settings = newDeployment({ ...withLogin(), driver: 'kafkajs' });
+    const prefix = kafkaPrefixOf(settings.deployment);
     await expectProblems(
       settings,
-      /lacks rights: Describe and Read and Write on/,
+      /is missing permissions: Describe and Read and Write on/,
       /Read on the consumer groups/,
     );
     await broker.allow('GROUP', prefix, ['READ']);
     await broker.allow('TOPIC', prefix, ['READ']);
-    await expectProblems(settings, /topics are missing, and the account lacks rights: Create and Write on/);
+    await expectProblems(
+      settings,
+      /topics are missing, and the account is missing permissions: Create and Write on/,
+    );
     await open(context, { ...settings, ...secured(broker.addresses.plain) });
-    await expectProblems(settings, /: the account lacks rights: Write on/, /^warning: .*DescribeConfigs/);
+    await expectProblems(
+      settings,
+      /: the account is missing permissions: Write on/,
+      /^warning: .*DescribeConfigs/,
+    );
     await broker.allow('TOPIC', prefix, ['WRITE', 'DESCRIBE_CONFIGS']);
     await expectProblems(settings);
   });
 
   it('names the settings of topics', async () => {
-    const settings = newSystem();
-    await createTopic(topicOf('us', settings.system), {
+    const settings = newDeployment();
+    await createTopic(topicOf('us', settings.deployment), {
       'cleanup.policy': 'compact',
       'min.insync.replicas': '2',
       'segment.bytes': '2000000',
     });
-    await createTopic(controlTopicOf(settings.system), {}, 1);
+    await createTopic(controlTopicOf(settings.deployment), {}, 1);
     await expectProblems(
       settings,
       /max\.message\.bytes is 1048588/,
@@ -456,13 +467,13 @@ describe.concurrent('the check of Kafka', () => {
 
   it('names a replication factor that the cluster cannot have', async () => {
     await expectProblems(
-      newSystem({ replicationFactor: 3 }),
+      newDeployment({ replicationFactor: 3 }),
       /^error: .*does not create.*replication factor of 3.*ATOLL_KAFKA_REPLICATION_FACTOR/,
     );
   });
 
   it('names a quota', async (context) => {
-    const settings = newSystem();
+    const settings = newDeployment();
     const admin = new QuotaAdmin({ clientId: 'operator', bootstrapBrokers: [broker.addresses.plain] });
     context.onTestFinished(() => admin.close());
     const entities = [{ entityType: 'client-id', entityName: settings.clientId } as const];
@@ -479,7 +490,7 @@ describe.concurrent('the check of Kafka', () => {
   });
 
   it('names two addresses of one cluster', async (context) => {
-    const settings = newSystem({
+    const settings = newDeployment({
       brokers: { us: [broker.addresses.plain], eu: [broker.addresses.tls] },
       security: { eu: { tls: { ca } } },
     });
@@ -489,7 +500,7 @@ describe.concurrent('the check of Kafka', () => {
 
   it('names swapped addresses, and stops a region that has fewer shards than the others', async (context) => {
     const [own, other] = [[broker.addresses.plain], [otherCluster]];
-    const us = newSystem({ brokers: { us: own, eu: other } });
+    const us = newDeployment({ brokers: { us: own, eu: other } });
     const { transport } = await open(context, us);
     const heartbeat = Buffer.from(JSON.stringify({ region: 'us', shardCount: shards }));
     await eventually(() => transport.writeControlRecord('us', heartbeat, Uint8Array.of(0)));

@@ -20,7 +20,7 @@ function pem(name: string): string {
 /** The certificate of the broker, which it also accepts from clients. */
 export const certificate = { cert: pem('localhost.pem'), key: pem('localhost-key.pem') };
 
-/** The account on the listener `sasl`. It has no rights but those that a test allows. */
+/** The account on the listener `sasl`. It has no permissions but those that a test allows. */
 export const login = { mechanism: 'plain', username: 'atoll', password: 'pa55word' } as const;
 
 /** `hidden` advertises a port on which nothing listens, and `misleading` the address of another cluster. */
@@ -37,9 +37,9 @@ type Listener = keyof typeof protocols;
 
 export interface SecuredBroker {
   readonly addresses: Readonly<Record<Listener, string>>;
-  /** Has all rights. */
+  /** Has all permissions. */
   readonly admin: Admin;
-  /** Gives `login` rights on the topics or consumer groups with this prefix. */
+  /** Gives `login` permissions on the topics or consumer groups with this prefix. */
   allow(
     resource: 'TOPIC' | 'GROUP',
     prefix: string,

@@ -2,11 +2,11 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { rolldown } from 'rolldown';
 import type { LiveRules } from '@atoll/nestjs';
-import { startPageService, type PageService } from '../../api/live/page-service.js';
+import { startBrowserService, type BrowserService } from '../../api/live/browser-service.js';
 import { repositoryRoot } from '../../paths.js';
-import type declaration from './declaration.js';
+import type schema from './schema.js';
 
-const rules: LiveRules<typeof declaration> = {
+const rules: LiveRules<typeof schema> = {
   cart: {
     read: () => true,
     change: ({ operation }) => operation.field === 'teas' || 'Enter coupons at the checkout.',
@@ -15,26 +15,26 @@ const rules: LiveRules<typeof declaration> = {
   task: { read: () => true, change: () => true, query: () => true },
 };
 
-/** The page as one file, from the built packages. */
-export async function bundlePage(): Promise<string> {
-  const input = join(repositoryRoot, 'test/integration/live/page.js');
+/** The browser client as one file, from the built packages. */
+export async function bundleBrowserClient(): Promise<string> {
+  const input = join(repositoryRoot, 'test/integration/live/browser-client.js');
   const bundle = await rolldown({ input, platform: 'browser' });
   const { output } = await bundle.generate({ format: 'iife' });
   await bundle.close();
   return `<!doctype html><meta charset="utf-8"><link rel="icon" href="data:,"><body><script>${output[0].code}</script>`;
 }
 
-/** A request of a page. */
+/** A request of a browser. */
 interface Exchange {
-  readonly request: IncomingMessage & { readonly body?: { readonly person: string } };
+  readonly request: IncomingMessage & { readonly body?: { readonly user: string } };
   readonly response: ServerResponse;
 }
 
-/** The service beside one region. It serves the page, and records the requests of pages. */
+/** The service beside one region. It serves the browser client, and records the requests of browsers. */
 export class Site {
   readonly syncs: Exchange[] = [];
   readonly streams: Exchange[] = [];
-  private service: PageService | undefined;
+  private service: BrowserService | undefined;
   private released: Promise<void> = Promise.resolve();
 
   constructor(private readonly html: string) {}
@@ -48,7 +48,7 @@ export class Site {
   }
 
   async start(nearest: string, regions: Readonly<Record<string, string>>): Promise<void> {
-    this.service = await startPageService<typeof declaration>({
+    this.service = await startBrowserService<typeof schema>({
       rules,
       nearest,
       regions,

@@ -15,12 +15,12 @@ import { passDay, untilNone } from './pass-days.js';
 import { historyDays } from './with-history.js';
 
 const regions = ['us', 'eu', 'ap'];
-const entity = { type: 'person', id: '42' };
+const entity = { type: 'customer', id: '42' };
 const marker = 'Lindqvist_';
 const places = ['register', 'values', 'added', 'removed', 'key', 'entry', 'text', 'own', 'note'];
 /** It has topics of its own, so the test can delete their records. */
-const system = `erasure-${randomBytes(3).toString('hex')}`;
-const topics = regions.map((region) => topicOf(region, system));
+const deployment = `erasure-${randomBytes(3).toString('hex')}`;
+const topics = regions.map((region) => topicOf(region, deployment));
 const entriesOfEntity = `select from atoll.index_entry where id = '${entity.id}'`;
 const millisMax = 600_000;
 
@@ -72,16 +72,16 @@ it(
   async ({ onTestFinished }) => {
     const harness = await openFaultHarness(inject('devStack'), {
       regions,
-      declaration: compiledModule('integration/retention/people.js'),
-      environment: { ATOLL_SYSTEM: system },
+      schema: compiledModule('integration/retention/customers.js'),
+      environment: { ATOLL_DEPLOYMENT: deployment },
     });
     onTestFinished(() => harness.close());
     const databases = regions.map(harness.databaseUrl);
     const untilApplied = (events: number): Promise<void> =>
       untilNone(
         databases,
-        `select where (select count(*) from atoll.event where entity_type = 'person') <> ${events}
-           or exists (select from atoll.unapplied_event join atoll.event using (shard, actor, seq) where event.entity_type = 'person')`,
+        `select where (select count(*) from atoll.event where entity_type = 'customer') <> ${events}
+           or exists (select from atoll.unapplied_event join atoll.event using (shard, actor, seq) where event.entity_type = 'customer')`,
       );
     const wordsOf = (writers: readonly string[]) =>
       writers.flatMap((region) => places.map((place) => `${marker}${place}_${region}`)).sort();
@@ -142,7 +142,7 @@ it(
       ]);
       const { statement, signature } = erasures[0]!;
       expect(verify(null, Buffer.from(statement), key, Buffer.from(signature, 'base64url'))).toBe(true);
-      const { entities } = await client.query('person', {
+      const { entities } = await client.query('customer', {
         index: 'byElement',
         where: { added: 'Okafor_added_us' },
       });

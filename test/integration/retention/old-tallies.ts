@@ -1,5 +1,5 @@
-import declaration from '../../histories/declaration.js';
+import schema from '../../histories/schema.js';
 import { withHistory } from './with-history.js';
 
 /** The notes keep their events and conflicts, which the tests compare. */
-export default withHistory(declaration, ['tally']);
+export default withHistory(schema, ['tally']);

@@ -15,18 +15,18 @@ import { openFaultHarness } from '../faults/fault-harness.js';
 import type {} from '../global-setup.js';
 import { execute } from '../own-database.js';
 import { until } from '../until.js';
-import { deleteEventsOf, endDay, passDay, untilNone } from './pass-days.js';
+import { compactEventsOf, endDay, passDay, untilNone } from './pass-days.js';
 import type shop from './shop.js';
 import { grownTables, measureTables } from './table-sizes.js';
 import { historyDays } from './with-history.js';
 
 const millisMax = 3_600_000;
-const declaration = compiledModule('integration/retention/shop.js');
+const schema = compiledModule('integration/retention/shop.js');
 const ids = Array.from({ length: 300 }, (_, index) => `${index}`);
 const tea = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } } as const;
 
 async function start({ onTestFinished }: TestContext, regions: readonly string[]) {
-  const harness = await openFaultHarness(inject('devStack'), { regions, declaration });
+  const harness = await openFaultHarness(inject('devStack'), { regions, schema });
   const clients = new Map(
     regions.map((nearest) => [
       nearest,
@@ -54,7 +54,7 @@ async function start({ onTestFinished }: TestContext, regions: readonly string[]
 }
 
 it(
-  'a feed from an old position is refused, and the client library continues with a list and loses no change',
+  'a feed from an old position is rejected, and the client library continues with a list and loses no change',
   async (context) => {
     const { harness, databases, clientOf, addTea } = await start(context, ['us']);
     const { cart } = clientOf('us').session();
@@ -62,7 +62,7 @@ it(
     const after = await clientOf('us').barrier();
     await cart.delete('abandoned');
     await addTea('us');
-    await deleteEventsOf('cart', databases);
+    await compactEventsOf('cart', databases);
 
     const feed = harness.client('us').changes({ type: 'cart', after });
     await expect(feed).rejects.toMatchObject({ code: 'position_expired' });
@@ -79,7 +79,7 @@ it(
   millisMax,
 );
 
-// The following tests take minutes. `new-region.scenario.spec.ts` copies a database also in the short size.
+// The following tests take minutes. `new-region.scenario.spec.ts` bootstraps a database also in the short size.
 
 it.for(sized<readonly number[]>({ short: [], full: [10 * historyDays] }))(
   'the tables stop growing under %i days of constant load, and a region that was away gets everything',
@@ -115,29 +115,29 @@ it.for(sized<readonly number[]>({ short: [], full: [10 * historyDays] }))(
     }
     await harness.start('ap');
     await untilEqual();
-    await deleteEventsOf('cart', databases);
+    await compactEventsOf('cart', databases);
     const reads = await clientOf('ap').session().cart.readMany(ids);
     const teas = regions.length * days + daysAway;
     expect(reads.map(({ value }) => value?.lines['tea'])).toEqual(ids.map(() => teas));
   },
 );
 
-// The drill of a lost database kills the source of the copy.
+// The drill of a lost database kills the source of the bootstrap.
 it.for(sized({ short: [], full: [volumeRestored, replaceRegion, databaseLost] }))(
-  'the drill $name passes after events were deleted',
+  'the drill $name passes after a compaction',
   { timeout: millisMax },
   async ({ name, plan }) => {
     await build();
     const progress: string[] = [];
     await using atoll = await startAtoll<typeof shop>({
       ...shopUnderLoad,
-      config: declaration,
+      config: schema,
       onProgress: (line) => progress.push(line),
     });
     const portBase = Number(new URL(atoll.adminRegions.us).port) - 10;
     const databases = findStack(portBase).regions.map(({ postgresUrl }) => postgresUrl);
     await fill(atoll, 'eu', 500);
-    await deleteEventsOf('cart', databases);
+    await compactEventsOf('cart', databases);
     const { failures } = await rehearse({ name, plan }, atoll);
     expect(failures, progress.slice(-20).join('\n')).toEqual([]);
   },

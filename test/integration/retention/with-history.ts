@@ -1,7 +1,7 @@
 import type { Timing } from '@atoll/engine/ports/limits.js';
 import { defineAtoll, type Atoll } from '@atoll/schema';
 
-/** A day has one mark. Marks stay an hour apart, so only `passDay` lets events grow older. */
+/** A day has one watermark. Watermarks stay an hour apart, so only `passDay` lets events grow older. */
 export const timingOfTests = {
   historyDayMillis: 3_600_000,
   retentionCheckMillis: 500,
@@ -10,11 +10,11 @@ export const timingOfTests = {
 
 export const historyDays = 7;
 
-/** For the module of a declaration: gives types a history, and shortens the times of the region that loads it. */
-export function withHistory<D extends Atoll>(declaration: D, types = Object.keys(declaration.entities)): D {
+/** For the module of a schema: gives types a history, and shortens the times of the region that loads it. */
+export function withHistory<S extends Atoll>(schema: S, types = Object.keys(schema.entities)): S {
   Object.assign(globalThis, { [Symbol.for('atoll.timing-of-tests')]: timingOfTests });
-  const entities = Object.entries(declaration.entities).map(
+  const entities = Object.entries(schema.entities).map(
     ([name, entity]) => [name, types.includes(name) ? { ...entity, historyDays } : entity] as const,
   );
-  return defineAtoll({ entities: Object.fromEntries(entities) }) as D;
+  return defineAtoll({ entities: Object.fromEntries(entities) }) as S;
 }

@@ -4,11 +4,11 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { checkLinearizability } from '@atoll/checkers/consistency/linearizability.js';
 import type { OperationLine } from '@atoll/checkers/history/history-line.js';
-import { newMutationId, RequestRefused } from '@atoll/client';
+import { newMutationId, RequestRejected } from '@atoll/client';
 import {
   handOver,
   moveType,
-  readMembers,
+  readVoters,
   type MembershipChangeResult,
   type TypeMoveResult,
 } from '@atoll/client/admin';
@@ -34,12 +34,12 @@ const gapMillisMax = sized({ short: Infinity, full: 1_000 });
 
 let harness: FaultHarness;
 beforeAll(async () => {
-  const declaration = compiledModule('integration/strong/declaration.js');
-  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'none', declaration });
+  const schema = compiledModule('integration/strong/schema.js');
+  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'none', schema });
 }, 120_000);
 afterAll(() => harness?.close(), 60_000);
 
-/** Sets the state of a payment to the number of the turn. A write that fails is not repeated. */
+/** Sets the state of a payment to the number of the turn. A write that fails is not retried. */
 function paymentWriter(load: Load, region: string, ids: readonly string[], maxWaitMillis: number): Turn {
   const client = load.client([harness.client(region)], { maxWaitMillis, patienceMillis: 0 });
   return (turn) =>
@@ -162,10 +162,10 @@ it('keeps transfers between accounts atomic for every reader while their leader 
         .client(regions[attempt % 3]!)
         .transact(transfer(from, to, by), { mutationId, maxWaitMillis: 2_000 })
         .catch((error: unknown) =>
-          error instanceof RequestRefused && !error.problem.retryable ? error : undefined,
+          error instanceof RequestRejected && !error.problem.retryable ? error : undefined,
         );
       if (result === undefined) continue;
-      if (result instanceof RequestRefused) {
+      if (result instanceof RequestRejected) {
         rejections.push(result.code);
         return;
       }
@@ -218,10 +218,8 @@ it('keeps transfers between accounts atomic for every reader while their leader 
 /** Waits until a region reports that every shard uses this membership. */
 async function untilMembershipIs(number: number, region: string): Promise<void> {
   await until(async () => {
-    const members = await readMembers(harness.client(region));
-    return (
-      members.shards.length > 0 && members.shards.every(({ decided }) => decided.startsWith(`${number}.`))
-    );
+    const voters = await readVoters(harness.client(region));
+    return voters.shards.length > 0 && voters.shards.every(({ decided }) => decided.startsWith(`${number}.`));
   });
 }
 
@@ -234,9 +232,9 @@ async function atoll<T>(...args: readonly string[]): Promise<T> {
   return JSON.parse(stdout) as T;
 }
 
-it('removes an unreachable member and adds it again under load, and stays linearizable', async () => {
+it('removes an unreachable voter and adds it again under load, and stays linearizable', async () => {
   const payments = { type: 'payment', ids: numbered('m', 12), field: 'state' };
-  const load = await Load.open('members');
+  const load = await Load.open('voters');
   const untilAllWritten = () =>
     Promise.all(
       payments.ids.map((id) => load.untilSucceeded(1, (line) => line.id === id && line.kind === 'write')),
@@ -254,7 +252,7 @@ it('removes an unreachable member and adds it again under load, and stays linear
     await untilAllWritten();
 
     for (const other of ['us', 'eu']) await cutBetween(harness.stack, 'ap', other);
-    const remove = ['region', 'remove', 'ap', '--strong-member'];
+    const remove = ['region', 'remove', 'ap', '--voter'];
     expect(await atoll<MembershipChangeResult>(...remove)).toMatchObject({
       applied: false,
       after: { number: 2 },
@@ -262,17 +260,17 @@ it('removes an unreachable member and adds it again under load, and stays linear
     expect(await atoll<MembershipChangeResult>(...remove, '--apply')).toMatchObject({
       applied: true,
       before: { number: 1 },
-      after: { number: 2, members: [{ region: 'eu' }, { region: 'us' }] },
+      after: { number: 2, voters: [{ region: 'eu' }, { region: 'us' }] },
     });
     await untilMembershipIs(2, 'us');
     await untilAllWritten();
-    const { former, shards: states } = await readMembers(harness.client('us'));
+    const { former, shards: states } = await readVoters(harness.client('us'));
     expect(former).toEqual([{ region: 'ap', lastMembership: 1, retired: true }]);
     expect(states.filter(({ leader }) => leader === 'ap')).toEqual([]);
 
     for (const other of ['us', 'eu']) await healBetween(harness.stack, 'ap', other);
-    const added = await atoll<MembershipChangeResult>('region', 'add', 'ap', '--strong-member', '--apply');
-    expect(added.after.members.map(({ region }) => region)).toEqual(['ap', 'eu', 'us']);
+    const added = await atoll<MembershipChangeResult>('region', 'add', 'ap', '--voter', '--apply');
+    expect(added.after.voters.map(({ region }) => region)).toEqual(['ap', 'eu', 'us']);
     await untilMembershipIs(3, 'ap');
     await untilAllWritten();
   } finally {

@@ -20,7 +20,7 @@ const nothing: Past = new Set();
  * Tracks which events each client has seen, from responses alone. It knows nothing of tokens, cursors or
  * dependencies, so it can detect their errors.
  *
- * The past of a session is everything that it wrote and read. At level causal it also includes the past of
+ * The causal past of a session is everything that it wrote and read. At level causal it also includes the past of
  * the clients that wrote what it read.
  */
 export class CausalOracle {

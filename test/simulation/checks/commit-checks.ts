@@ -22,7 +22,7 @@ import { balanceOf, regionsWithEscrow, type Escrow } from '@atoll/core/crdt/escr
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
-import { lastDeletedVector } from '@atoll/engine/ports/retention-log.js';
+import { lastCompactedVector } from '@atoll/engine/ports/retention-log.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
 import { findSeq, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
@@ -59,10 +59,10 @@ export class CommitChecks {
       last.set(actor, seq);
     }
     for (const cursor of part.cursors) {
-      const { events, lastDeleted } = database.shard(part.shard);
-      const deleted = seqOf(lastDeletedVector([...lastDeleted.values()]), cursor.actor);
+      const { events, lastCompacted } = database.shard(part.shard);
+      const compacted = seqOf(lastCompactedVector([...lastCompacted.values()]), cursor.actor);
       const stream = events.get(cursor.actor) ?? [];
-      const count = deleted + stream.length - findSeq(stream, deleted + 1).at;
+      const count = compacted + stream.length - findSeq(stream, compacted + 1).at;
       check(
         count === cursor.stored,
         `INV-3: ${region} stores ${count} of ${cursor.actor}, its cursor says ${cursor.stored}`,
@@ -147,9 +147,9 @@ export function whyOutdated(databases: readonly MemoryDatabase[]): string | unde
 /**
  * Checks that the states and conflicts of each region are those of a fresh replay of the log (INV-1, INV-4, INV-6, INV-7).
  *
- * @param mayLackConflicts an event may have returned after the deletion of concurrent ones (PROTOCOL §16)
+ * @param mayMissConflicts an event may have returned after the compaction of concurrent ones (PROTOCOL §16)
  */
-export function checkConverged(databases: readonly MemoryDatabase[], mayLackConflicts = false): void {
+export function checkConverged(databases: readonly MemoryDatabase[], mayMissConflicts = false): void {
   const [first] = databases;
   check(first !== undefined && whyNotQuiet(databases) === undefined, 'the regions store the same events');
   const replayed = replay(first);
@@ -170,7 +170,7 @@ export function checkConverged(databases: readonly MemoryDatabase[], mayLackConf
     const conflicts = [...database.conflicts.values()].map(({ id, resolutions }) =>
       conflictText(id, resolvedBy(resolutions)),
     );
-    const required = mayLackConflicts ? [] : [...replayed.conflicts];
+    const required = mayMissConflicts ? [] : [...replayed.conflicts];
     const other =
       conflicts.find((one) => !replayed.conflicts.has(one)) ??
       required.find(([one]) => !conflicts.includes(one))?.join(' of ');
@@ -185,7 +185,7 @@ function discardedIn({ shards }: MemoryDatabase): string {
 }
 
 /** The value of an entity at the time of one of its events: without later events, and without those that had seen one (ADR 0032). */
-export function replayPast(
+export function replayToPointInTime(
   { database, release }: { readonly database: MemoryDatabase; readonly release: Release },
   entity: EntityRef,
   draw: (times: readonly number[]) => number,
@@ -247,7 +247,7 @@ export function seenOf(state: string): VersionVector {
 
 function checkClosed(name: string, seen: VersionVector, events: readonly Event[]): void {
   for (const { dot, context } of events) {
-    check((seen.get(dot.actor) ?? 0) >= dot.seq, `INV-1: ${name} lacks ${dot.actor}:${dot.seq}`);
+    check((seen.get(dot.actor) ?? 0) >= dot.seq, `INV-1: ${name} is missing ${dot.actor}:${dot.seq}`);
     check(covers(seen, context), `INV-6: ${name} has ${dot.actor}:${dot.seq} without its context`);
   }
 }

@@ -3,12 +3,12 @@ import { includes } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { check, readEvent, withoutErased } from './commit-checks.js';
-import { deletedFrom } from './deleted-events.js';
+import { compactedFrom } from './compacted-events.js';
 
 /** The events of an entity that a database has ever stored, without discarded ones. */
 export function logOf(database: MemoryDatabase, entity: EntityRef): readonly Event[] {
   const key = entityKey(entity);
-  const deleted = [...deletedFrom(database).events.values()].flatMap(({ record, discarded }) =>
+  const deleted = [...compactedFrom(database).events.values()].flatMap(({ record, discarded }) =>
     !discarded && entityKey(record.entity) === key ? record : [],
   );
   const stored = database.shards.flatMap(({ histories, discarded }) =>
@@ -26,7 +26,7 @@ export function whyNotErased(databases: readonly MemoryDatabase[]): string | und
   return undefined;
 }
 
-/** What clients and pages write into registers, maps and sets: each is written by one command. */
+/** What clients and browsers write into registers, maps and sets: each is written by one command. */
 const uniqueValue = /"(\d+\.\d+\/\d+|(?:ada|bob)\d+)"/g;
 
 /**
@@ -55,8 +55,8 @@ export function checkErased(database: MemoryDatabase, entity: EntityRef): boolea
   const left = withoutErased(events);
   const allowed = new Set(valuesIn(left));
   const conflicts = [...database.conflicts.values()].filter((one) => entityKey(one.entity) === key);
-  const { entities, bases, checkpoints } = database;
-  for (const value of valuesIn([entities.get(key), bases.get(key), checkpoints.get(key), conflicts]))
+  const { entities, baseSnapshots, checkpoints } = database;
+  for (const value of valuesIn([entities.get(key), baseSnapshots.get(key), checkpoints.get(key), conflicts]))
     check(allowed.has(value), `${name} still has the erased value ${value} of ${key}`);
   return events.some(
     (event) =>

@@ -26,7 +26,7 @@ interface CreatedEvent {
   majorityAtMillis: number;
 }
 
-/** Five marks follow each other no sooner than the rounds of retention do. */
+/** Five watermarks follow each other no sooner than the rounds of retention do. */
 const expiryMillisMin = 200;
 
 /** Checks what responses promise against all databases and the true time (INV-2, INV-9, INV-10). */
@@ -75,7 +75,7 @@ export class GuaranteeChecks {
       asked.acks
     ];
     check(
-      // The epoch of a strong write stands for a majority of the members.
+      // The epoch of a strong write stands for a majority of the voters.
       confirmed.length >= needed || (epoch !== undefined && asked.acks !== 'all'),
       `INV-9: ${name} has acks=${asked.acks}, by ${confirmed.join()} alone`,
     );
@@ -87,8 +87,8 @@ export class GuaranteeChecks {
   }
 
   /**
-   * INV-10: events that a read lacks are younger than the reported staleness and the requested bound. A
-   * quorum read lacks nothing that a majority stored before it.
+   * INV-10: events that a read is missing are younger than the reported staleness and the requested bound. A
+   * quorum read has everything that a majority stored before it.
    */
   checkRead(
     region: string,

@@ -21,7 +21,7 @@ export interface SentCommand {
   readonly expectedOwner: string | null | undefined;
   readonly invokedMillis: number;
   readonly acknowledgements: { readonly outcome: WriteOutcome; readonly atMillis: number }[];
-  /** An attempt had an unknown outcome: the command may be stored, even if a later attempt was refused. */
+  /** An attempt had an unknown outcome: the command may be stored, even if a later attempt was rejected. */
   isInDoubt: boolean;
 }
 
@@ -66,7 +66,7 @@ export class HistoryChecks {
     private readonly observer: Observer,
   ) {}
 
-  /** INV-9: each command that a surviving database has confirmed has taken effect once, and no refused one has. */
+  /** INV-9: each command that a surviving database has confirmed has taken effect once, and no rejected one has. */
   checkCommands(): void {
     for (const sent of this.history.commands) {
       const { command, mutationId, acknowledgements, isInDoubt } = sent;
@@ -75,7 +75,7 @@ export class HistoryChecks {
       check(parts > 0 || !this.mustCount(sent), `INV-9: ${mutationId} was acknowledged, and is lost`);
       check(
         parts === 0 || isInDoubt || acknowledgements.length > 0,
-        `${mutationId} was refused, and is stored`,
+        `${mutationId} was rejected, and is stored`,
       );
       check(
         parts === 0 || parts === partsOf(command).length,
@@ -95,9 +95,9 @@ export class HistoryChecks {
             readonly reserved?: number;
           };
           const { discarded } = (state.fields.get(field) as Escrow).revocations;
-          // Of a retried command, the canonical copy counts.
+          // Of a retried command, the canonical attempt counts.
           const undone = [...discarded].filter((dot) =>
-            sameDot(state.copies.get(dotKey(dot))?.[0] ?? dot, dot),
+            sameDot(state.attempts.get(dotKey(dot))?.[0] ?? dot, dot),
           );
           this.checkCounter(entity, field, free + reserved, new Set(undone.map(dotKey)));
         }
@@ -179,7 +179,7 @@ export class HistoryChecks {
     }
   }
 
-  /** The first command that has changed an entity, and of which the feed has announced no copy. */
+  /** The first command that has changed an entity, and of which the feed has announced no attempt. */
   unannounced(): string | undefined {
     const isAnnounced = ({ dot, shard }: MutationRow): boolean =>
       this.history.announced.has(formatDot(dot, shard));

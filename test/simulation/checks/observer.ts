@@ -15,10 +15,10 @@ import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle } from './causal-oracle.js';
 import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
-import { deletedFrom, withDeleted } from './deleted-events.js';
+import { compactedFrom, withCompacted } from './compacted-events.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
-import { checkLoss, RetentionChecks, type Deletion } from './retention-checks.js';
+import { checkLoss, RetentionChecks, type Compaction } from './retention-checks.js';
 import { StrongChecks } from './strong-checks.js';
 
 /** Waiting events of a few entities change their causes far less often between two steps forward. */
@@ -34,7 +34,7 @@ export class Observer {
   /** Events that a replaced database had not discarded. The runbook of forks lists those that the others have. */
   readonly replaced = new Set<string>();
   lostDatabases = 0;
-  /** A decided strong event is among the lost ones: a majority of the members has lost its database. */
+  /** A decided strong event is among the lost ones: a majority of the voters has lost its database. */
   hasLostDecisions = false;
   /**
    * A restored database has continued under its actor, because nothing that it could ask knew of the loss (PROTOCOL §9). From
@@ -55,7 +55,7 @@ export class Observer {
   private readonly storedBefore = new Map<string, number>();
   /** By region and shard: the commits in a row that have only written why events wait. */
   private readonly idleCommits = new Map<string, number>();
-  /** Restored databases that lack commits, with their actor, and whether that was known at the time. */
+  /** Restored databases that are missing commits, with their actor, and whether that was known at the time. */
   private readonly restored = new Map<
     MemoryDatabase,
     { readonly actor: string; readonly wasShown: boolean }
@@ -80,7 +80,7 @@ export class Observer {
       const dots = events.map(({ event }) => dotKey(event.dot)).join(' ');
       world.note(`commit in ${memory.identity.region}: ${shard} ${dots}`);
     }
-    if (world.shape.deletesEvents) for (const part of parts) this.retention.committed(memory, part);
+    if (world.shape.compactsEvents) for (const part of parts) this.retention.committed(memory, part);
     if (this.isForked || this.isDamaged) return;
     this.check(() => {
       for (const part of parts) {
@@ -97,8 +97,8 @@ export class Observer {
     });
   }
 
-  eventsDeleted(memory: MemoryDatabase, deletion: Deletion): void {
-    this.check(() => this.retention.checkDeletion(memory, deletion));
+  eventsCompacted(memory: MemoryDatabase, compaction: Compaction): void {
+    this.check(() => this.retention.checkCompaction(memory, compaction));
   }
 
   lossRecorded(memory: MemoryDatabase, reason: string): void {
@@ -151,11 +151,11 @@ export class Observer {
   /** Notes what is lost with a database. */
   volumeReplaced(before: MemoryDatabase, next: MemoryDatabase): void {
     const { region, actor } = next.identity;
-    const databases = this.world.databases.map(withDeleted);
+    const databases = this.world.databases.map(withCompacted);
     this.lostDatabases += 1;
-    let lacksCommits = before.identity.actor !== actor;
-    for (const [shard, table] of withDeleted(before).shards.entries()) {
-      lacksCommits ||= table.batch !== next.shard(shard).batch;
+    let hasMissingCommits = before.identity.actor !== actor;
+    for (const [shard, table] of withCompacted(before).shards.entries()) {
+      hasMissingCommits ||= table.batch !== next.shard(shard).batch;
       for (const [of, records] of table.events) {
         this.storedBefore.set(
           `${region} ${shard} ${of}`,
@@ -175,7 +175,7 @@ export class Observer {
       }
     }
     const isNew = !next.isConfirmed && next.renewals === 0;
-    if (!isNew && (lacksCommits || this.restored.has(before)))
+    if (!isNew && (hasMissingCommits || this.restored.has(before)))
       this.restored.set(next, { actor, wasShown: this.isLossKnown(next) });
   }
 
@@ -188,7 +188,7 @@ export class Observer {
     if (restore.wasShown && this.isLossKnown(memory))
       this.promiseBroken(
         new BrokenInvariant(
-          `§9: ${region} continues as ${restore.actor}, although its Kafka and another region have events that its database lacks`,
+          `§9: ${region} continues as ${restore.actor}, although its Kafka and another region have events that its database is missing`,
         ),
       );
     this.world.note(`${region} has not noticed its restore`);
@@ -196,10 +196,10 @@ export class Observer {
     this.isForked = true;
   }
 
-  /** A copy shows what its source had applied, without a commit. */
-  databaseCopied(region: string): void {
+  /** A bootstrapped database shows what its source had applied, without a commit. */
+  databaseBootstrapped(region: string): void {
     const { memory } = this.world.database(region);
-    this.world.tally('database copied');
+    this.world.tally('database bootstrapped');
     for (const { entity, state } of memory.entities.values())
       this.oracle.recordShown(region, entity, seenOf(state));
     for (const [shard, { unapplied }] of memory.shards.entries())
@@ -207,7 +207,7 @@ export class Observer {
         if (!isAwaited(row)) this.unawaited.add(`${region} ${formatDot(row.dot, shard)}`);
   }
 
-  /** Whether the database of a region lacks commits, and has not continued or joined since. */
+  /** Whether the database of a region is missing commits, and has not continued or joined since. */
   wasRestored(region: string): boolean {
     const { memory } = this.world.database(region);
     return this.restored.get(memory)?.actor === memory.identity.actor;
@@ -248,11 +248,11 @@ export class Observer {
     return this.world.databases.some(
       (one) =>
         one.shard(shard).discarded.has(dotKey(dot)) ||
-        deletedFrom(one).events.get(formatDot(dot, shard))?.discarded !== undefined,
+        compactedFrom(one).events.get(formatDot(dot, shard))?.discarded !== undefined,
     );
   }
 
-  /** PROTOCOL §9: the other regions do not wait for a removed one, so tokens and dependencies no longer name what it lacks. */
+  /** PROTOCOL §9: the other regions do not wait for a removed one, so tokens and dependencies no longer name what it is missing. */
   private isRemoved(region: string): boolean {
     return this.world.databases.some(({ shards }) =>
       shards.some(({ actors }) => actors.removed.get(region)?.isComplete === true),

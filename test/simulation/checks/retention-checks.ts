@@ -5,21 +5,21 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { check } from './commit-checks.js';
-import { deletedFrom } from './deleted-events.js';
+import { compactedFrom } from './compacted-events.js';
 import type { ObservedWorld } from './observed-world.js';
 
-/** Marks follow each other no sooner than the rounds of retention do, by the fastest clock. */
-const markMillisMin = 40;
+/** Watermarks follow each other no sooner than the rounds of retention do, by the fastest clock. */
+const watermarkMillisMin = 40;
 
-/** What one call has deleted from a shard. */
-export interface Deletion {
+/** What one call has compacted from a shard. */
+export interface Compaction {
   readonly shard: number;
   readonly events: readonly Dot[];
-  /** Their bases may have moved. */
+  /** Their base snapshots may have moved. */
   readonly entities: readonly EntityRef[];
 }
 
-/** Checks each deletion against the true time and the databases of all regions (PROTOCOL §16). */
+/** Checks each compaction against the true time and the databases of all regions (PROTOCOL §16). */
 export class RetentionChecks {
   /** By region and `formatDot`: when the region first stored the event. */
   private readonly storedMillis = new Map<string, number>();
@@ -34,49 +34,49 @@ export class RetentionChecks {
   }
 
   /**
-   * A backup that is younger than the history can catch up, and the past of that time can be read. The shortest history has five
-   * marks. Four follow after all regions have an event. A base also considers the events of the next mark.
+   * A backup that is younger than the history can catch up, and the values of that time can be read. The shortest history has five
+   * watermarks. Four follow after all regions have an event. A base snapshot also considers the events of the next watermark.
    */
-  checkDeletion(database: MemoryDatabase, { shard, events, entities }: Deletion): void {
-    for (const dot of events) this.checkAge(database, { shard, dot, marks: 4 }, 'deletes');
+  checkCompaction(database: MemoryDatabase, { shard, events, entities }: Compaction): void {
+    for (const dot of events) this.checkAge(database, { shard, dot, watermarks: 4 }, 'compacts');
     for (const key of entities.map(entityKey)) {
-      const base = JSON.parse(database.bases.get(key)?.state ?? '{"known":{}}') as JsonObject;
-      for (const [actor, seq] of decodeVector(base['known'])!) {
+      const baseSnapshot = JSON.parse(database.baseSnapshots.get(key)?.state ?? '{"known":{}}') as JsonObject;
+      for (const [actor, seq] of decodeVector(baseSnapshot['known'])!) {
         const dot = { actor, seq };
-        // An erasure ends the past at once.
+        // An erasure ends the history at once.
         if (!database.shard(shard).erasures.has(dotKey(dot)))
-          this.checkAge(database, { shard, dot, marks: 3 }, `ends the past of ${key} at`);
+          this.checkAge(database, { shard, dot, watermarks: 3 }, `ends the history of ${key} at`);
       }
     }
   }
 
   private checkAge(
     database: MemoryDatabase,
-    { shard, dot, marks }: { readonly shard: number; readonly dot: Dot; readonly marks: number },
+    { shard, dot, watermarks }: { readonly shard: number; readonly dot: Dot; readonly watermarks: number },
     action: string,
   ): void {
     const event = formatDot(dot, shard);
     const name = `§16: ${database.identity.region} ${action} ${event}`;
     for (const { identity } of this.world.databases) {
       const { region, actor } = identity;
-      // Marks do not wait for a removed region. It returns with another actor, and may get old events only then.
+      // Watermarks do not wait for a removed region. It returns with another actor, and may get old events only then.
       if (database.shard(shard).actors.removed.has(region) || actor !== `${region}~1`) continue;
       const storedMillis = this.storedMillis.get(`${region} ${event}`);
       check(storedMillis !== undefined, `${name}, which ${region} has never stored`);
       const ageMillis = this.world.clock.monotonicMillis() - storedMillis;
       check(
-        ageMillis >= marks * markMillisMin,
+        ageMillis >= watermarks * watermarkMillisMin,
         `${name}, which ${region} has stored only ${ageMillis.toFixed()} ms ago`,
       );
     }
   }
 }
 
-/** A region does not stop because it has deleted an event. The operator would give it a new actor, which hides that. */
+/** A region does not stop because it has compacted an event. The operator would give it a new actor, which hides that. */
 export function checkLoss(database: MemoryDatabase, reason: string): void {
   check(
-    !deletedFrom(database).events.has(/lacks (\S+),/.exec(reason)?.[1] ?? ''),
-    `§16: ${database.identity.region} stops for an event that it has deleted: ${reason}`,
+    !compactedFrom(database).events.has(/is missing (\S+),/.exec(reason)?.[1] ?? ''),
+    `§16: ${database.identity.region} stops for an event that it has compacted: ${reason}`,
   );
 }
 

@@ -8,7 +8,7 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
-import { lastDeletedVector } from '@atoll/engine/ports/retention-log.js';
+import { lastCompactedVector } from '@atoll/engine/ports/retention-log.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { check, seenOf } from './commit-checks.js';
 import type { Losses } from './guarantee-checks.js';
@@ -59,13 +59,13 @@ export class StrongChecks {
     if (!undecided?.size) return;
     const seen = seenOf(state);
     for (const dot of undecided) {
-      const { discarded, lastDeleted } = database.shard(shard);
+      const { discarded, lastCompacted } = database.shard(shard);
       if (!includes(seen, dot) || discarded.has(dotKey(dot))) continue;
       // It may have been discarded, and deleted since.
-      if (includes(lastDeletedVector([...lastDeleted.values()]), dot)) continue;
+      if (includes(lastCompactedVector([...lastCompacted.values()]), dot)) continue;
       const stores = (region: string): boolean => this.losses.storedIn(region, shard, dot.actor) >= dot.seq;
       check(
-        this.known.some(({ members }) => isMajority(members, stores)),
+        this.known.some(({ voters }) => isMajority(voters, stores)),
         `INV-11: ${database.identity.region} shows ${dotKey(dot)} of shard ${shard}, which no majority stores`,
       );
       undecided.delete(dot);

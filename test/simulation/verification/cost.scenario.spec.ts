@@ -10,7 +10,14 @@ const entities = sized({ short: 10_000, full: 100_000 });
 const wait = { maxWaitMillis: 30_000 };
 /** Allowed for the headers and the signature of each request and response. */
 const frameBytes = 200;
-const reads = ['entityRows', 'hasRows', 'bases', 'eventRows', 'entityEventRows', 'entityEvents'] as const;
+const reads = [
+  'entityRows',
+  'hasRows',
+  'baseSnapshots',
+  'eventRows',
+  'entityEventRows',
+  'entityEvents',
+] as const;
 
 /** What regions send to each other and read from their databases. */
 class Meter {
@@ -54,8 +61,8 @@ class Meter {
 function replacing<Port extends object>(port: Port, methods: Readonly<Record<string, unknown>>): Port {
   return new Proxy(port, {
     get(target, name) {
-      const member: unknown = methods[name as string] ?? Reflect.get(target, name);
-      return typeof member === 'function' ? (member.bind(target) as unknown) : member;
+      const property: unknown = methods[name as string] ?? Reflect.get(target, name);
+      return typeof property === 'function' ? (property.bind(target) as unknown) : property;
     },
   });
 }

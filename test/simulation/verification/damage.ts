@@ -46,7 +46,7 @@ interface Damage {
   readonly plant: (victim: Victim) => void;
 }
 
-/** What a person or a disk can do to a database. No process notices it. */
+/** What an operator or a disk can do to a database. No process notices it. */
 export const damages = {
   'state changed': {
     cause: 'row',
@@ -99,20 +99,23 @@ export const damages = {
         return [{ ...record, bytes, hash: testHashing.sha256Hex(bytes) }];
       }),
   },
-  /** The entity needs a base with the counter. */
-  'base and row changed': {
+  /** The entity needs a base snapshot with the counter. */
+  'base snapshot and row changed': {
     cause: 'result',
     plant(victim) {
       const { database, entity, field } = victim;
-      const base = database.bases.get(entityKey(entity))!;
-      database.bases.set(entityKey(entity), { ...base, state: raiseCounter(base.state, field) });
+      const baseSnapshot = database.baseSnapshots.get(entityKey(entity))!;
+      database.baseSnapshots.set(entityKey(entity), {
+        ...baseSnapshot,
+        state: raiseCounter(baseSnapshot.state, field),
+      });
       changeState(victim, (state) => raiseCounter(state, field));
     },
   },
 } satisfies Record<string, Damage>;
 export type DamageKind = keyof typeof damages;
 
-/** In the text of a state or a base. */
+/** In the text of a state or a base snapshot. */
 export const raiseCounter = (text: string, field: string): string =>
   text.replace(new RegExp(`"${field}":\\{"[^"]+":\\[?`), '$&9');
 

@@ -57,7 +57,7 @@ const anyDamage: readonly Omit<Planned, 'entity'>[] = [
 export class DamagedRegions {
   /** By region and entity: what a verification must name. */
   private readonly causes = new Map<string, Cause>();
-  /** By entity and part: the right text, and the damaged ones. */
+  /** By entity and part: the correct text, and the damaged ones. */
   private readonly allowed = new Map<string, string[]>();
   private isWriting = true;
   private busyWrites = 0;
@@ -71,7 +71,7 @@ export class DamagedRegions {
 
   async run(): Promise<void> {
     const { world, random } = this;
-    // Otherwise the others would soon delete their copies of a damaged event, which changes its cause.
+    // Otherwise the others would soon compact the event that is damaged here, which changes its cause.
     for (const region of world.regions) world.database(region).holdsRetention = true;
     world.observer.isDamaged = true;
     const planned = this.plan();
@@ -83,11 +83,11 @@ export class DamagedRegions {
         : 'the load has not begun',
     );
     for (const one of planned) this.plant(one, earlier.get(entityKey(one.entity))!);
-    // Its owner has the right state in memory, and would store it again.
+    // Its owner has the correct state in memory, and would store it again.
     const restarted = this.plant({ kind: 'state changed', entity: busy }, undefined);
     for (const process of world.processesOf(restarted)) process.crash();
     await this.eventually(() =>
-      world.processesOf(restarted).some(({ service }) => !service.refusal)
+      world.processesOf(restarted).some(({ service }) => !service.rejection)
         ? undefined
         : `${restarted} does not serve`,
     );
@@ -109,19 +109,21 @@ export class DamagedRegions {
     const used = [...new Map(swarm.entities.map((entity) => [entityKey(entity), entity])).values()].filter(
       ({ type }) => type !== 'ticket',
     );
-    const withBase = used.find((entity) => {
+    const withBaseSnapshot = used.find((entity) => {
       const key = entityKey(entity);
-      const [base = '', ...others] = world.databases.map(({ bases }) => bases.get(key)?.state);
+      const [baseSnapshot = '', ...others] = world.databases.map(
+        ({ baseSnapshots }) => baseSnapshots.get(key)?.state,
+      );
       // A later delete would take the damage away.
-      const hasAllEvents = ({ bases, entities }: MemoryDatabase): boolean =>
-        entities.get(key)!.state.includes(`"events":${bases.get(key)!.events},`);
+      const hasAllEvents = ({ baseSnapshots, entities }: MemoryDatabase): boolean =>
+        entities.get(key)!.state.includes(`"events":${baseSnapshots.get(key)!.events},`);
       return (
-        raiseCounter(base, visitsField) !== base &&
-        others.every((other) => other === base) &&
+        raiseCounter(baseSnapshot, visitsField) !== baseSnapshot &&
+        others.every((other) => other === baseSnapshot) &&
         hasAllEvents(world.databases[0]!)
       );
     });
-    const left = used.filter((entity) => entity !== withBase);
+    const left = used.filter((entity) => entity !== withBaseSnapshot);
     const first = random.between(0, anyDamage.length - 1);
     return [
       ...anyDamage.map((damage, at) => ({
@@ -130,7 +132,9 @@ export class DamagedRegions {
       })),
       { kind: 'timestamp changed', entity: { type: 'cart', id: 'stamped' } },
       { kind: 'row added', entity: { type: 'cart', id: 'added' } },
-      ...(withBase ? [{ kind: 'base and row changed', entity: withBase } as const] : []),
+      ...(withBaseSnapshot
+        ? [{ kind: 'base snapshot and row changed', entity: withBaseSnapshot } as const]
+        : []),
     ];
   }
 
@@ -159,7 +163,7 @@ export class DamagedRegions {
     return earlier.set('cart/added', earlier.get('cart/stamped')!);
   }
 
-  /** Repeats the command until it is acknowledged. */
+  /** Retries the command until it is acknowledged. */
   private async write(
     region: string,
     entity: EntityRef,
@@ -172,11 +176,11 @@ export class DamagedRegions {
       );
       return outcome && !(outcome instanceof OperatingError)
         ? undefined
-        : `${region} refuses a write of ${entityKey(entity)}: ${String(outcome)}`;
+        : `${region} rejects a write of ${entityKey(entity)}: ${String(outcome)}`;
     });
   }
 
-  /** No command is sent to two regions: its second copy would rebuild the row. */
+  /** No command is sent to two regions: its second attempt would rebuild the row. */
   private async writeBusy(region: string, random: SeededRandom): Promise<void> {
     const { world } = this;
     for (; this.isWriting; await world.pause(random.between(10, 150) * world.regions.length)) {
@@ -190,7 +194,7 @@ export class DamagedRegions {
     const { world, random } = this;
     const { cause, plant } = damages[kind];
     const key = entityKey(entity);
-    // A region that lacks its own last event takes that for a restore (PROTOCOL §9).
+    // A region that is missing its own last event takes that for a restore (PROTOCOL §9).
     const creator = cause === 'log' ? regionOf(lastEventOf(world.databases[0]!, entity).actor) : '';
     const region = random.pick(world.others(creator));
     const allow = (database: MemoryDatabase): void => {
@@ -317,16 +321,16 @@ export class DamagedRegions {
   }
 }
 
-/** The row, the base and the events of an entity, as texts. Regions delete events at different times, so only rows have one name. */
+/** The row, the base snapshot and the events of an entity, as texts. Regions compact their logs at different times, so only rows have one name. */
 function partsOf(
-  { identity, entities, bases, shards }: MemoryDatabase,
+  { identity, entities, baseSnapshots, shards }: MemoryDatabase,
   key: string,
 ): ReadonlyMap<string, string> {
   const row = entities.get(key);
   const events = shards.flatMap(({ histories }) => histories.get(key) ?? []);
   return new Map([
     [`the row of ${key}`, row ? `${row.value} ${equalPartOf(row.state)}` : 'none'],
-    [`the base of ${key} of ${identity.region}`, bases.get(key)?.state ?? 'none'],
+    [`the base snapshot of ${key} of ${identity.region}`, baseSnapshots.get(key)?.state ?? 'none'],
     [
       `the log of ${key} of ${identity.region}`,
       events

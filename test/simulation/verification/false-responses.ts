@@ -4,10 +4,10 @@ import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { raiseCounter, raiseIncrement } from './damage.js';
 
 /**
- * The response of a region that sends false digests, events and bases.
+ * The response of a region that sends false digests, events and base snapshots.
  *
- * @param field the counter that it changes in bases
- * @param liesAboutReplays if not, only its events and bases can give it away
+ * @param field the counter that it changes in base snapshots
+ * @param liesAboutReplays if not, only its events and base snapshots can give it away
  */
 export function falseResponse(
   payload: Uint8Array,

@@ -14,7 +14,7 @@ import {
 } from '@atoll/engine/ports/service.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
-import { deletedFrom } from '../checks/deleted-events.js';
+import { compactedFrom } from '../checks/compacted-events.js';
 import type { ClientHistory, SentCommand } from '../checks/history-checks.js';
 import { checkPages, rowsOf, versionIn, type ObservedPage } from '../checks/query-checks.js';
 import { accounts, drawOperations, indexesOf, vault } from './entity-types.js';
@@ -36,8 +36,8 @@ export function request<T>(
   const process = world.anyProcess(region);
   if (!process) return Promise.resolve(undefined);
   const admitted = async (): Promise<T> => {
-    const refusal = process.engine.process.refusal;
-    if (refusal) throw refusal;
+    const rejection = process.engine.process.rejection;
+    if (rejection) throw rejection;
     return send(process.service);
   };
   return world.respond(process.call(admitted), clientTimeoutMillis);
@@ -163,7 +163,7 @@ export class Client {
     this.recent = [...this.recent.slice(1 - outboxMax), { sent, past }];
     for (let tries = 1; tries <= triesMax; tries += 1) {
       const isOver = await this.attempt(region, sent, { acks, past });
-      if (isOver && !random.chance(swarm.repeatChance)) return;
+      if (isOver && !random.chance(swarm.retryChance)) return;
       await world.pause(random.between(5, 200));
       if (random.chance(0.7)) region = random.pick(world.regions);
     }
@@ -191,7 +191,7 @@ export class Client {
     };
     if (response instanceof AcksIncomplete) acknowledge(response.outcome, 'local');
     if (response === undefined || response instanceof OperatingError) {
-      this.refused(`${mutationId} in ${region}`, response);
+      this.rejected(`${mutationId} in ${region}`, response);
       // A change that a revocation has discarded is stored too.
       sent.isInDoubt ||= response === undefined || response.retryable || response.code === 'escrow_revoked';
       return response?.retryable === false;
@@ -199,7 +199,7 @@ export class Client {
     acknowledge(response, acks);
     // The response to a retry is read from its event. Only here do the records of commands outlast their events.
     const event = formatDot(response.dot, response.shard);
-    if (response.replayed && world.databases.some((one) => deletedFrom(one).events.has(event))) return true;
+    if (response.replayed && world.databases.some((one) => compactedFrom(one).events.has(event))) return true;
     this.received(region, past, { entity, seen: response.seen, session: response.session }, 'wrote');
     return true;
   }
@@ -213,7 +213,7 @@ export class Client {
     const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
     const read = await request(world, region, (service) => service.read(entity, options));
     if (read === undefined || read instanceof OperatingError)
-      return this.refused(`${level.kind} read in ${region}`, read);
+      return this.rejected(`${level.kind} read in ${region}`, read);
     world.tally(`${level.kind} read`);
     world.observer.wasRead(region, read, { level, atMillis: invokedMillis });
     this.received(region, past, read, 'read');
@@ -226,7 +226,7 @@ export class Client {
       });
   }
 
-  /** Reads all pages of a query, each from any region. It prefers the type of its last write, which another region may lack. */
+  /** Reads all pages of a query, each from any region. It prefers the type of its last write, which another region may be missing. */
   private async query(): Promise<void> {
     const { world, random, swarm } = this;
     const lastWritten = this.recent.at(-1)?.sent.command.entity;
@@ -268,7 +268,7 @@ export class Client {
     const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
     const page = await request(world, region, (service) => service.query(type, query, options));
     if (page === undefined || page instanceof OperatingError) {
-      this.refused(`${level.kind} query in ${region}`, page);
+      this.rejected(`${level.kind} query in ${region}`, page);
       return undefined;
     }
     // The page may be of either volume.
@@ -299,7 +299,7 @@ export class Client {
     if (swarm.has('levels') && random.chance(0.3)) return { kind: 'quorum' };
     if (swarm.has('levels') && random.chance(0.4)) {
       const maxMillis = random.pick([60, 200, 400, 1_000]);
-      return { kind: 'bounded', maxMillis, otherwise: random.pick(['fetch', 'redirect', 'refuse'] as const) };
+      return { kind: 'bounded', maxMillis, otherwise: random.pick(['fetch', 'redirect', 'reject'] as const) };
     }
     return swarm.has('sessions') && this.session !== undefined ? { kind: 'session' } : { kind: 'eventual' };
   }
@@ -345,10 +345,10 @@ export class Client {
     this.known.set(entityKey(entity), { seen });
   }
 
-  private refused(what: string, refusal: OperatingError | undefined): void {
-    const code = refusal?.code ?? 'no response';
-    this.world.note(`refused: ${what}: ${code}`);
+  private rejected(what: string, rejection: OperatingError | undefined): void {
+    const code = rejection?.code ?? 'no response';
+    this.world.note(`rejected: ${what}: ${code}`);
     this.world.tally(code);
-    if (code === 'session_lost_writes') this.session = refusal?.members['session'] as string;
+    if (code === 'session_lost_writes') this.session = rejection?.properties['session'] as string;
   }
 }

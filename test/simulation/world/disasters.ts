@@ -69,7 +69,7 @@ async function restore(scene: Scene, { withKafka }: { readonly withKafka: boolea
   await Promise.all(returns);
 }
 
-/** A region loses its database, and perhaps its Kafka. Often it was cut off before, and has writes that no other region has. */
+/** A region loses its database, and perhaps its Kafka. Often it was partitioned before, and has writes that no other region has. */
 async function destroy({ world, operator, random, region }: Scene): Promise<void> {
   const reconnect = world.links.separate(region, random.chance(0.75) ? world.others(region) : []);
   await world.pause(random.between(500, 3_000));

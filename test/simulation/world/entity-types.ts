@@ -63,7 +63,7 @@ const longest = custom<string, string>({
   operations: ['offer'],
   initial: '',
   decide: (_value, { word }) =>
-    typeof word === 'string' ? { change: word } : { refuse: 'word is a string', path: '/word' },
+    typeof word === 'string' ? { change: word } : { reject: 'word is a string', path: '/word' },
   apply: (value, word) => {
     if (word.length !== value.length) return word.length > value.length ? word : value;
     return word > value ? word : value;
@@ -73,8 +73,8 @@ const longest = custom<string, string>({
 /** A few heartbeats. */
 const ticketLeaseMillis = 250;
 
-/** Only pages write these. */
-const pageFields: Readonly<Record<string, SimField>> = {
+/** Only browsers write these. */
+const browserFields: Readonly<Record<string, SimField>> = {
   marks: { policy: addWinsMap(counter()) },
   cells: { policy: addWinsMap(addWinsSet()) },
   choice: { policy: multiValue() },
@@ -114,7 +114,7 @@ const fieldsByType: Readonly<
   profile: {
     onDelete: 'delete-wins',
     fields: {
-      ...pageFields,
+      ...browserFields,
       name: { policy: lastWriterWins(), draw: set },
       tags: { policy: addWinsSet(), draw: element },
       blocked: { policy: removeWinsSet(), draw: element },
@@ -161,7 +161,7 @@ const fieldsByType: Readonly<
   note: {
     onDelete: 'update-wins',
     fields: {
-      ...pageFields,
+      ...browserFields,
       body: {
         policy: text(),
         draw: (random) => ({ op: 'splice', index: 0, delete: 0, insert: random.pick(['ab', 'c', 'xyz']) }),
@@ -185,7 +185,11 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     consistency: 'strong',
     partitionBy: { idBefore: ':' },
-    fields: { ...pageFields, owner: { policy: lastWriterWins(), draw: set }, coins: { policy: counter() } },
+    fields: {
+      ...browserFields,
+      owner: { policy: lastWriterWins(), draw: set },
+      coins: { policy: counter() },
+    },
   },
   /** The same, in later releases only. */
   vault: {

@@ -1,6 +1,6 @@
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { noCommitFaults, type CommitFaults } from './sim-log.js';
-import { toRefusal, type SimWorld } from './sim-world.js';
+import { toRejection, type SimWorld } from './sim-world.js';
 
 /** Starts a fault in a region. @returns a function that ends it, unless it is over at once */
 type Fault = (world: SimWorld, region: string, random: SeededRandom) => (() => void) | undefined;
@@ -22,8 +22,8 @@ const inCommits =
 const faults: Readonly<Record<string, Fault>> = {
   'link cut': (world, region, random) => world.links.separate(region, [random.pick(world.others(region))]),
   'link cut one way': (world, region, random) => world.links.cut(region, random.pick(world.others(region))),
-  'region cut off': (world, region) => world.links.separate(region, world.others(region)),
-  'leader cut off': (world, region, random) => {
+  'region partitioned': (world, region) => world.links.separate(region, world.others(region)),
+  'leader partitioned': (world, region, random) => {
     const leaders = [...(world.anyProcess(region)?.service.leaders().values() ?? [])];
     const leader = leaders.length > 0 ? random.pick(leaders).region : region;
     return world.links.separate(leader, world.others(leader));
@@ -39,12 +39,12 @@ const faults: Readonly<Record<string, Fault>> = {
     world.recordLoss = 0.2;
     return () => (world.recordLoss = 0);
   },
-  'records repeated': (world) => {
+  'records redelivered': (world) => {
     world.recordDuplication = 0.5;
     return () => (world.recordDuplication = 0);
   },
   'topics read again': (world, region) =>
-    void world.anyProcess(region)?.service.rewind().catch(toRefusal).catch(world.fail),
+    void world.anyProcess(region)?.service.rewind().catch(toRejection).catch(world.fail),
   'Kafka down': (world, region) => world.stopKafka(region),
   'Kafka loses its tail': (world, region, random) => {
     const shard = random.between(0, world.shards - 1);
@@ -92,7 +92,7 @@ const longMillisMax = 8_000;
 export async function causeFaults(world: SimWorld, random: SeededRandom, spanMillis: number): Promise<void> {
   const kinds = Array.from({ length: random.between(3, 8) }, () => random.pick(faultKinds));
   // Few other faults leave strong events behind that the next leader discards.
-  if (random.chance(0.4)) kinds.push('leader cut off', 'leader cut off');
+  if (random.chance(0.4)) kinds.push('leader partitioned', 'leader partitioned');
   const cause = async (own: SeededRandom): Promise<void> => {
     await world.pause(own.fraction() * spanMillis);
     const [kind, region] = [own.pick(kinds), own.pick(world.regions)];
@@ -110,7 +110,7 @@ export async function causeFaults(world: SimWorld, random: SeededRandom, spanMil
 }
 
 /**
- * A Kafka cluster is down for longer than the history. Its region fetches the events meanwhile, so they are deleted. A process that
+ * A Kafka cluster is down for longer than the history. Its region fetches the events meanwhile, so they are compacted. A process that
  * starts in this time does not have them in memory either.
  */
 export async function causeLongOutage(

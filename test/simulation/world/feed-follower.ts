@@ -1,11 +1,11 @@
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
-import { toRefusal, type SimWorld } from './sim-world.js';
+import { toRejection, type SimWorld } from './sim-world.js';
 
 /** A consumer of the change feed. It moves between regions, and resumes from the last position that it has received. */
 export class FeedFollower {
   private position: string | undefined;
 
-  /** @param announced receives the dot of each notice */
+  /** @param announced receives the dot of each notification */
   constructor(
     private readonly world: SimWorld,
     private readonly random: SeededRandom,
@@ -18,9 +18,9 @@ export class FeedFollower {
     await this.world.step(() => this.position !== undefined, 10_000);
   }
 
-  /** After an expired position, a consumer lists the entities again, and needs no notices of earlier changes. */
+  /** After an expired position, a consumer lists the entities again, and needs no notifications of earlier changes. */
   private ended(error: unknown): void {
-    if (toRefusal(error).code !== 'position_expired') return;
+    if (toRejection(error).code !== 'position_expired') return;
     this.world.tally('position expired');
     this.position = undefined;
   }
@@ -32,14 +32,14 @@ export class FeedFollower {
       const query = this.position === undefined ? {} : { after: this.position };
       let isCurrent = true;
       const feed =
-        process && !process.life.isPaused && !process.engine.process.refusal
+        process && !process.life.isPaused && !process.engine.process.rejection
           ? process.service.changes(query, async ({ dot, position }) => {
               if (!isCurrent) return;
               this.announced.add(dot);
               this.position = position;
             })
           : undefined;
-      feed?.started.then((position) => (this.position ??= position), toRefusal).catch(world.fail);
+      feed?.started.then((position) => (this.position ??= position), toRejection).catch(world.fail);
       feed?.ended.catch((error: unknown) => this.ended(error)).catch(world.fail);
       await world.pause(random.between(100, 1_500));
       isCurrent = false;

@@ -95,7 +95,7 @@ export class LyingRegion {
   }
 }
 
-/** The database of a region in another system with the same name and keys. */
+/** The database of a region in another deployment with the same name and keys. */
 export const twinOf = (region: string): string => `${region}~twin`;
 
 /** Publishes the first event of such a database: it deletes an entity that the region has just written. */
@@ -117,7 +117,7 @@ export function writeAsTwin(world: ObservedWorld, random: SeededRandom): void {
   const value = deletion(Buffer.from(encodeEvent(first)));
   const proofs = new OriginProofs({ region, auth: testAuth(region), hashing: testHashing });
   const [proof] = proofs.create([testHashing.sha256Hex(value)]);
-  world.tally('event of another system');
+  world.tally('event of another deployment');
   cluster.inject(region, shard, { key: String(shard), value, proof });
 }
 

@@ -1,5 +1,5 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
-import type { MemberChange } from '@atoll/core/consensus/membership.js';
+import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import {
   describeType,
   findDifferences,
@@ -24,7 +24,7 @@ const statusMillisMax = 3_000;
 const waitMillis = 1_200;
 
 /**
- * A person with the command line and the runbooks, who makes true statements only. Like a person, the operator is interrupted,
+ * An operator with the command line and the runbooks, who makes true statements only. Like a human, the operator is interrupted,
  * and remembers no half-finished work: only the status tells what is left to do.
  */
 export class Operator {
@@ -51,7 +51,7 @@ export class Operator {
 
   /**
    * Runbooks "A region is lost" and "Replace a region that is destroyed", until the region is back after `forMillis`. The
-   * operator takes their steps in any order, because the product must refuse a step that comes too early.
+   * operator takes their steps in any order, because the product must reject a step that comes too early.
    */
   async giveUp(
     region: string,
@@ -80,7 +80,7 @@ export class Operator {
     await isBack;
   }
 
-  /** Planned work over the time of the clients: deploys, moves of types, changes of members, handovers. */
+  /** Planned work over the time of the clients: deploys, moves of types, changes of voters, handovers. */
   async doPlannedWork(): Promise<void> {
     const { world, swarm } = this;
     const work: Partial<Record<Feature, (random: SeededRandom, region: string) => Promise<unknown>>> = {
@@ -97,7 +97,7 @@ export class Operator {
           to: random.pick(['strong', 'eventual'] as const),
           isAbort: random.chance(0.15),
         }),
-      members: (random, region) => this.changeMembers(random, region),
+      voters: (random, region) => this.changeVoters(random, region),
       handovers: (random, region) => {
         const [shard, to, force] = [
           random.between(0, world.shards - 1),
@@ -157,13 +157,13 @@ export class Operator {
     );
   }
 
-  private changeMembers(random: SeededRandom, from: string): Promise<unknown> {
+  private changeVoters(random: SeededRandom, from: string): Promise<unknown> {
     const region = random.pick(this.world.regions);
-    const change: MemberChange = random.chance(0.6)
+    const change: VoterChange = random.chance(0.6)
       ? { kind: 'remove', region, isStopped: false }
       : { kind: 'add', region, isWitness: random.chance(0.2) };
-    return this.run(from, `strong member ${change.kind} ${region}`, ({ process }) =>
-      process.changeStrongMembers(change, { dryRun: false, maxWaitMillis: 3_000 }),
+    return this.run(from, `voter ${change.kind} ${region}`, ({ process }) =>
+      process.changeVoters(change, { dryRun: false, maxWaitMillis: 3_000 }),
     );
   }
 
@@ -212,11 +212,11 @@ export class Operator {
   private async attend(region: string, random: SeededRandom): Promise<void> {
     const process = this.world.anyProcess(region);
     if (!process) return;
-    const refusal = process.engine.process.refusal;
-    if (refusal?.code === 'database_replaced') return this.join(region, random);
-    if (refusal?.message.includes('Start the region with an empty database')) return this.rebuild(region);
+    const rejection = process.engine.process.rejection;
+    if (rejection?.code === 'database_replaced') return this.join(region, random);
+    if (rejection?.message.includes('Start the region with an empty database')) return this.rebuild(region);
     // The region waits for evidence about its database. Mostly the operator waits too.
-    if (refusal?.message.includes('atoll region join') && random.chance(0.3)) {
+    if (rejection?.message.includes('atoll region join') && random.chance(0.3)) {
       const notRestored = !this.world.observer.wasRestored(region) && random.chance(0.6);
       this.world.tally(notRestored ? 'stated that nothing was restored' : 'join without evidence');
       return this.join(region, random, { notRestored });
@@ -250,11 +250,9 @@ export class Operator {
       }
       case 'move':
         return void (await this.moveType(from, step));
-      case 'change-members':
-        return void (await this.run(
-          from,
-          `strong member ${step.change.kind} ${step.change.region}`,
-          ({ process }) => process.changeStrongMembers(step.change, options),
+      case 'change-voters':
+        return void (await this.run(from, `voter ${step.change.kind} ${step.change.region}`, ({ process }) =>
+          process.changeVoters(step.change, options),
         ));
       // `remove` stops the region, faults start it, and `finishDeploys` deploys. No region stays away.
       case 'stop':

@@ -17,7 +17,7 @@ const pollMillis = 100;
 
 /**
  * Writes entities that rest for longer than their history. So their values, open conflicts and checkpoints are still in use when their
- * events are deleted. The entities of the other clients are overwritten long before that.
+ * events are compacted. The entities of the other clients are overwritten long before that.
  */
 export class QuietEntities {
   private writes = 0;
@@ -51,9 +51,9 @@ export class QuietEntities {
     const { world, client } = this;
     const first = random.pick(world.regions);
     const regions = [first, random.pick(world.others(first))];
-    const hasRested = world.database(first).memory.bases.has(entityKey(entity));
+    const hasRested = world.database(first).memory.baseSnapshots.has(entityKey(entity));
     if (random.chance(0.5)) {
-      if (hasRested) world.tally('retry in a quiet entity with a base');
+      if (hasRested) world.tally('retry in a quiet entity with a base snapshot');
       return client.sendAtOnce(update(entity, { field: visitsField, op: 'increment', by: 1 }), regions);
     }
     const isUnread = entity.type === 'slot' && random.chance(0.5);
@@ -70,7 +70,7 @@ export class QuietEntities {
     const { world } = this;
     const isDeployed = (): boolean =>
       world.releaseOf(region) !== 'first' &&
-      world.processesOf(region).some(({ service }) => !service.refusal);
+      world.processesOf(region).some(({ service }) => !service.rejection);
     for (; !isDeployed(); await world.pause(pollMillis)) if (world.now >= this.untilMillis) return;
     const random = this.random.branch(`migration ${region}`);
     await world.pause(random.between(0, 800));

@@ -6,14 +6,14 @@ import {
   type RegionIdentity,
   type ShardCommit,
 } from '@atoll/engine/ports/event-log.js';
-import type { CopySource, RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import type { BootstrapSource, RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { recordDeletion } from '../checks/deleted-events.js';
-import type { Deletion } from '../checks/retention-checks.js';
+import { recordCompaction } from '../checks/compacted-events.js';
+import type { Compaction } from '../checks/retention-checks.js';
 import type { ProcessLife } from './process-life.js';
 
 /** Probability of each fault per commit. */
@@ -43,20 +43,20 @@ export interface SimDatabase {
   /** Number of faults that keep the server down now. */
   outages: number;
   faults: CommitFaults;
-  /** Retention can neither read its marks nor delete events. */
+  /** Retention can neither read its watermarks nor compact the log. */
   holdsRetention?: boolean;
   readonly tally: (situation: string) => void;
   readonly newActor: () => string;
   /** Called after every commit, to check invariants. */
   readonly committed: (memory: MemoryDatabase, parts: readonly ShardCommit[]) => void;
-  /** Called when a process decides that the database lacks nothing. */
+  /** Called when a process decides that the database is complete. */
   readonly confirmed: () => void;
-  /** Called after every deletion, to check it. */
-  readonly deleted: (memory: MemoryDatabase, deletion: Deletion) => void;
-  /** Called when a process decides that the database lacks commits. */
+  /** Called after every compaction, to check it. */
+  readonly compacted: (memory: MemoryDatabase, compaction: Compaction) => void;
+  /** Called when a process decides that the database is missing commits. */
   readonly stopped: (memory: MemoryDatabase, reason: string) => void;
-  /** Called when the database has become a copy of another one. */
-  readonly copied: () => void;
+  /** Called when the database has finished its bootstrap. */
+  readonly bootstrapped: () => void;
 }
 
 /** Longest delay of a commit whose response was lost. */
@@ -65,7 +65,7 @@ const lateCommitMillisMax = 400;
 /** The in-memory event log with latency, outages, and commits of unknown outcome. */
 export class SimLog implements EventLog {
   readonly identity: RegionIdentity;
-  readonly copySource: CopySource;
+  readonly bootstrapSource: BootstrapSource;
   private connected: {
     readonly memory: MemoryDatabase;
     readonly log: MemoryEventLog;
@@ -79,18 +79,18 @@ export class SimLog implements EventLog {
   ) {
     this.identity = database.memory.identity;
     this.connected = this.connect();
-    this.copySource = {
-      format: this.inner.copySource.format,
-      openSnapshot: (region) => this.call(() => this.inner.copySource.openSnapshot(region)),
-      closeSnapshot: (region) => this.call(() => this.inner.copySource.closeSnapshot(region)),
-      read: (snapshot, work) => this.call(() => this.inner.copySource.read(snapshot, work)),
+    this.bootstrapSource = {
+      format: this.inner.bootstrapSource.format,
+      openSnapshot: (region) => this.call(() => this.inner.bootstrapSource.openSnapshot(region)),
+      closeSnapshot: (region) => this.call(() => this.inner.bootstrapSource.closeSnapshot(region)),
+      read: (snapshot, work) => this.call(() => this.inner.bootstrapSource.read(snapshot, work)),
     };
   }
 
   private connect(): SimLog['connected'] {
     const { memory, newActor } = this.database;
     const log = new MemoryEventLog(memory);
-    log.copySource.isAlive = () => this.life.isAlive;
+    log.bootstrapSource.isAlive = () => this.life.isAlive;
     return { memory, log, database: new MemoryRegionDatabase(memory, newActor) };
   }
 
@@ -99,14 +99,14 @@ export class SimLog implements EventLog {
   }
 
   readonly regionDatabase: RegionDatabase = {
-    copy: {
-      begin: (progress) => this.call(() => this.connected.database.copy.begin(progress)),
-      read: () => this.call(() => this.connected.database.copy.read()),
-      store: (...args) => this.call(() => this.connected.database.copy.store(...args)),
+    bootstrap: {
+      begin: (progress) => this.call(() => this.connected.database.bootstrap.begin(progress)),
+      read: () => this.call(() => this.connected.database.bootstrap.read()),
+      store: (...args) => this.call(() => this.connected.database.bootstrap.store(...args)),
       finish: (...args) =>
         this.call(async () => {
-          const isFinished = await this.connected.database.copy.finish(...args);
-          if (isFinished) this.database.copied();
+          const isFinished = await this.connected.database.bootstrap.finish(...args);
+          if (isFinished) this.database.bootstrapped();
           return isFinished;
         }),
     },
@@ -190,15 +190,18 @@ export class SimLog implements EventLog {
     this.call(() => this.inner.dropMutations(...args));
   readonly mutationHorizonMillis: EventLog['mutationHorizonMillis'] = () =>
     this.call(() => this.inner.mutationHorizonMillis());
-  readonly bases: EventLog['bases'] = (...args) => this.afterDeletions(() => this.inner.bases(...args));
-  readonly deleteEvents: EventLog['deleteEvents'] = (owner, changes) =>
-    this.deleting(owner.shard, () => this.inner.deleteEvents(owner, changes), changes);
+  readonly baseSnapshots: EventLog['baseSnapshots'] = (...args) =>
+    this.afterCompactions(() => this.inner.baseSnapshots(...args));
+  readonly compactEvents: EventLog['compactEvents'] = (owner, changes) =>
+    this.compacting(owner.shard, () => this.inner.compactEvents(owner, changes), changes);
   readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) =>
-    this.deleting(args[0].shard, () => this.inner.deleteDiscarded(...args));
-  readonly lastDeleted: EventLog['lastDeleted'] = (...args) =>
-    this.afterDeletions(() => this.inner.lastDeleted(...args));
-  readonly marks: EventLog['marks'] = (...args) => this.ofRetention(() => this.inner.marks(...args));
-  readonly addMark: EventLog['addMark'] = (...args) => this.call(() => this.inner.addMark(...args));
+    this.compacting(args[0].shard, () => this.inner.deleteDiscarded(...args));
+  readonly lastCompacted: EventLog['lastCompacted'] = (...args) =>
+    this.afterCompactions(() => this.inner.lastCompacted(...args));
+  readonly watermarks: EventLog['watermarks'] = (...args) =>
+    this.ofRetention(() => this.inner.watermarks(...args));
+  readonly addWatermark: EventLog['addWatermark'] = (...args) =>
+    this.call(() => this.inner.addWatermark(...args));
   readonly entitiesIn: EventLog['entitiesIn'] = (...args) => this.call(() => this.inner.entitiesIn(...args));
   readonly retentionProgress: EventLog['retentionProgress'] = (...args) =>
     this.call(() => this.inner.retentionProgress(...args));
@@ -206,21 +209,21 @@ export class SimLog implements EventLog {
     this.call(() => this.inner.saveRetentionProgress(...args));
   readonly erasuresOf: EventLog['erasuresOf'] = (...args) => this.call(() => this.inner.erasuresOf(...args));
   readonly openErasures: EventLog['openErasures'] = (...args) =>
-    this.afterDeletions(() => this.inner.openErasures(...args));
+    this.afterCompactions(() => this.inner.openErasures(...args));
   readonly completeErasure: EventLog['completeErasure'] = (...args) =>
     this.call(() => this.inner.completeErasure(...args));
   readonly checkWritable: EventLog['checkWritable'] = () => this.call(() => this.inner.checkWritable());
   readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
 
-  private deleting(
+  private compacting(
     shard: number,
-    deletion: () => Promise<number>,
-    bases: readonly { readonly entity: EntityRef }[] = [],
+    compaction: () => Promise<number>,
+    baseSnapshots: readonly { readonly entity: EntityRef }[] = [],
   ): Promise<number> {
     return this.ofRetention(() => {
       const { memory } = this.connected;
-      const { result, events } = recordDeletion(memory, shard, deletion);
-      this.database.deleted(memory, { shard, events, entities: bases.map(({ entity }) => entity) });
+      const { result, events } = recordCompaction(memory, shard, compaction);
+      this.database.compacted(memory, { shard, events, entities: baseSnapshots.map(({ entity }) => entity) });
       return result;
     });
   }
@@ -232,8 +235,8 @@ export class SimLog implements EventLog {
   }
 
   /** Draws no latency in a database that has all its events, so that the other random numbers of such a run stay as they are. */
-  private afterDeletions<T>(read: () => Promise<T>): Promise<T> {
-    return this.database.memory.bases.size > 0 ? this.call(read) : read();
+  private afterCompactions<T>(read: () => Promise<T>): Promise<T> {
+    return this.database.memory.baseSnapshots.size > 0 ? this.call(read) : read();
   }
 
   /** The only call whose outcome can be unknown. */
@@ -267,7 +270,7 @@ export class SimLog implements EventLog {
       const { serverStart } = memory;
       this.database.clock.after(random.between(1, lateCommitMillisMax), () => {
         if (memory === this.database.memory && memory.serverStart === serverStart)
-          this.commitNow(parts, isAllOrNone).catch(ignoreRefusal);
+          this.commitNow(parts, isAllOrNone).catch(ignoreRejection);
       });
       return this.call(() => this.unknown());
     }
@@ -318,6 +321,6 @@ export class SimLog implements EventLog {
 }
 
 /** A late commit of a shard that has another owner by now is fenced or rejected. */
-function ignoreRefusal(error: unknown): void {
-  if (!(error instanceof Error) || error.name !== 'CommitRefused') throw error;
+function ignoreRejection(error: unknown): void {
+  if (!(error instanceof Error) || error.name !== 'CommitRejected') throw error;
 }

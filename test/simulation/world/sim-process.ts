@@ -67,7 +67,7 @@ const tightLimits: Partial<Limits> = {
   publishWindowEventsMax: 12,
   checkpointEvents: 3,
   rebuildEventsMax: 6,
-  copyPageBytesMax: 256 * 1024,
+  bootstrapPageBytesMax: 256 * 1024,
 };
 
 const stopMillisMax = 500;
@@ -104,7 +104,7 @@ const decodeAs =
   (payload: Uint8Array): unknown =>
     decode(payload, testHashing);
 
-/** A refusal is a valid response. */
+/** A rejection is a valid response. */
 function readResponse(payload: Uint8Array): void {
   try {
     decodeResponse(payload, testHashing);

@@ -39,11 +39,11 @@ const simTiming: Timing = {
   retentionCheckMillis: 3_600_000,
 };
 
-/** The shortest history has 5 marks, which follow each other as soon as they are stable. */
+/** The shortest history has 5 watermarks, which follow each other as soon as they are stable. */
 const retentionTiming: Timing = {
   ...simTiming,
   retentionCheckMillis: 50,
-  markMillis: 70,
+  watermarkMillis: 70,
   historyDayMillis: 50,
 };
 
@@ -121,7 +121,7 @@ export class SimWorld {
   async start(): Promise<void> {
     for (const [region, { slots }] of this.sites) for (const slot of slots) this.spawn(slot, region);
     const areServing = (): boolean =>
-      [...this.processes.values()].every(({ engine }) => !engine.process.refusal);
+      [...this.processes.values()].every(({ engine }) => !engine.process.rejection);
     assert(await this.step(areServing, 30_000), 'the regions start');
   }
 
@@ -157,11 +157,11 @@ export class SimWorld {
     return new Promise((resolve) => void this.clock.after(millis, resolve));
   }
 
-  /** The result of a request, or its refusal; `undefined` after `millis`. Any other error than a typed one rejects. */
+  /** The result of a request, or its rejection; `undefined` after `millis`. Any other error than a typed one is thrown. */
   respond<T>(request: Promise<T>, millis: number): Promise<T | OperatingError | undefined> {
     return new Promise((resolve, reject) => {
       const cancel = this.clock.after(millis, () => resolve(undefined));
-      request.catch(toRefusal).then(resolve, reject).finally(cancel);
+      request.catch(toRejection).then(resolve, reject).finally(cancel);
     });
   }
 
@@ -272,14 +272,14 @@ export class SimWorld {
     const { database } = site;
     if (site.holds > 0 || this.processes.get(slot)?.life.isAlive) return;
     if (database.outages > 0) return this.spawnLater(slot, region);
-    // The operator takes a release back if the process refuses to start with it.
+    // The operator takes a release back if the process does not start with it.
     site.release =
       [site.release, ...releases].find((one) => database.memory.canRead(typesOfRelease[one])) ?? site.release;
     const declared = new Map([
       ...typesOfRelease[site.release],
       ...(this.shape.hasFaultyTypes ? this.faultyTypes : []),
     ]);
-    const hasHistory = this.shape.deletesEvents === true && region !== this.shape.archive;
+    const hasHistory = this.shape.compactsEvents === true && region !== this.shape.archive;
     const types = hasHistory ? withHistoryDays(declared, this.shape) : declared;
     database.memory.declareTypes(types);
     this.processCount += 1;
@@ -300,7 +300,7 @@ export class SimWorld {
       liar: () => (this.liar?.region === region ? this.liar : undefined),
       changeResponse: (payload) => this.changeResponse?.(region, payload) ?? payload,
       telemetry: this.telemetryOf(id),
-      timing: this.shape.deletesEvents ? retentionTiming : simTiming,
+      timing: this.shape.compactsEvents ? retentionTiming : simTiming,
       mutationId: (of) => this.mutationId(of),
       onAck: (ack) => this.observer.ackSent(region, ack),
       fraction: () => this.random.fraction(),
@@ -366,9 +366,9 @@ export class SimWorld {
         newActor: () => `${region}~${(site.actors += 1)}`,
         committed: (memory, parts) => this.observer.committed(memory, parts),
         confirmed: () => this.observer.databaseConfirmed(region),
-        deleted: (memory, deletion) => this.observer.eventsDeleted(memory, deletion),
+        compacted: (memory, compaction) => this.observer.eventsCompacted(memory, compaction),
         stopped: (memory, reason) => this.observer.lossRecorded(memory, reason),
-        copied: () => this.observer.databaseCopied(region),
+        bootstrapped: () => this.observer.databaseBootstrapped(region),
       },
     };
     return site;
@@ -376,7 +376,7 @@ export class SimWorld {
 }
 
 /** The response of the API server to an error. @throws any error that it would report as internal */
-export function toRefusal(error: unknown): OperatingError {
+export function toRejection(error: unknown): OperatingError {
   if (error instanceof OperatingError) return error;
   if (error instanceof LogUnavailable || error instanceof PeerUnavailable)
     return new OperatingError('unavailable', error.message);

@@ -10,15 +10,15 @@ import {
   BrokenInvariant,
   check,
   checkConverged,
-  replayPast,
+  replayToPointInTime,
   whyNotQuiet,
   whyOutdated,
 } from '../checks/commit-checks.js';
-import { deletedFrom, withDeleted } from '../checks/deleted-events.js';
+import { compactedFrom, withCompacted } from '../checks/compacted-events.js';
 import { checkErased, whyNotErased } from '../checks/erasure-checks.js';
 import { HistoryChecks, probePrefix, type ClientHistory } from '../checks/history-checks.js';
 import { whyNotPublished } from '../checks/retention-checks.js';
-import { Pages } from '../pages/pages.js';
+import { Browsers } from '../browsers/browsers.js';
 import { DamagedRegions } from '../verification/damaged-regions.js';
 import { verifyMeanwhile, verifyUndamaged } from '../verification/verify-regions.js';
 import { Client, request } from './clients.js';
@@ -44,14 +44,14 @@ export interface SimulationResult {
 }
 
 const clients = 9;
-/** The four tabs of pages cost as much time as the other clients. */
-const clientsBesidePages = 3;
+/** The four tabs of browsers cost as much time as the other clients. */
+const clientsBesideBrowsers = 3;
 const troubleMillisMax = 120_000;
 /** Time for each condition after the last fault. It includes the operator's work. */
 const recoveryMillisMax = 90_000;
 /** Interval at which a lying region writes an invented event. */
 const forgedRecordMillis = 100;
-/** Regions without faults delete an event within this time, unless it stays. */
+/** Regions without faults compact an event within this time, unless it stays. */
 const historyMillisMax = 1_500;
 const pollMillis = 200;
 
@@ -72,8 +72,10 @@ export async function simulate(seed: number): Promise<SimulationResult> {
   const world = new SimWorld(swarm, random.branch('world'));
   const operator = new Operator(world, random.branch('operator'), swarm);
   const history: ClientHistory = { commands: [], strongReads: [], announced: new Set() };
-  const pages = swarm.has('pages') ? new Pages(world, swarm, history, random.branch('pages')) : undefined;
-  const run = { world, swarm, operator, history, pages, random };
+  const browsers = swarm.has('browsers')
+    ? new Browsers(world, swarm, history, random.branch('browsers'))
+    : undefined;
+  const run = { world, swarm, operator, history, browsers, random };
   const follower = swarm.has('feeds')
     ? new FeedFollower(world, random.branch('feed'), history.announced)
     : undefined;
@@ -142,7 +144,7 @@ interface Run {
   readonly swarm: Swarm;
   readonly operator: Operator;
   readonly history: ClientHistory;
-  readonly pages: Pages | undefined;
+  readonly browsers: Browsers | undefined;
   readonly random: SeededRandom;
 }
 
@@ -153,17 +155,17 @@ async function complete(world: SimWorld, work: Promise<void>, millisMax: number)
   if (!(await world.step(() => isDone, millisMax))) throw new BrokenInvariant('a request did not end');
 }
 
-async function causeTrouble({ world, swarm, operator, history, pages, random }: Run): Promise<void> {
+async function causeTrouble({ world, swarm, operator, history, browsers, random }: Run): Promise<void> {
   const untilMillis = world.now + swarm.spanMillis;
   const client = (id: number): Client => new Client(world, swarm, history, random.branch(`client ${id}`), id);
-  const count = pages ? clientsBesidePages : clients;
+  const count = browsers ? clientsBesideBrowsers : clients;
   const quiet = swarm.has('quietEntities')
     ? new QuietEntities(world, client(count - 1), random.branch('quiet'), untilMillis)
     : undefined;
   await Promise.all([
     ...Array.from({ length: quiet ? count - 1 : count }, (_, id) => client(id).run(untilMillis)),
     quiet?.run(),
-    pages?.run(untilMillis),
+    browsers?.run(untilMillis),
     operator.doPlannedWork(),
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
     causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
@@ -183,7 +185,7 @@ async function lie(world: SimWorld, random: SeededRandom, untilMillis: number): 
   world.liar = undefined;
 }
 
-/** Lets another system with the same name and keys write until a time. */
+/** Lets another deployment with the same name and keys write until a time. */
 async function runTwin(world: SimWorld, random: SeededRandom, untilMillis: number): Promise<void> {
   for (; world.now < untilMillis; await world.pause(forgedRecordMillis)) writeAsTwin(world, random);
 }
@@ -214,22 +216,22 @@ async function recover(run: Run): Promise<void> {
   await eventually(world, whyNotWell);
   if (operator.lastRelease() === 'rival') world.tally('rival policy final');
   if (swarm.archive !== undefined) {
-    await restartAfterDeletion(run, swarm.archive);
+    await restartAfterCompaction(run, swarm.archive);
     await eventually(world, whyNotWell);
   }
   if (swarm.has('moves')) await finishMoves(run);
   for (const region of world.regions) await probe(world, region);
-  if (!world.observer.isForked) await run.pages?.checkLiveness((whyNot) => eventually(world, whyNot));
+  if (!world.observer.isForked) await run.browsers?.checkLiveness((whyNot) => eventually(world, whyNot));
   await eventually(world, whyNotWell);
 }
 
-/** Restarts a region when it has deleted its own last event of a shard, which the archive still has. */
-async function restartAfterDeletion({ world, random }: Run, archive: string): Promise<void> {
-  const hasDeletedLast = (region: string): boolean => {
+/** Restarts a region when it has compacted its own last event of a shard, which the archive still has. */
+async function restartAfterCompaction({ world, random }: Run, archive: string): Promise<void> {
+  const hasCompactedLast = (region: string): boolean => {
     const { memory } = world.database(region);
     const { actor } = memory.identity;
     return memory.shards.some(({ lastSeq: seq }, shard) =>
-      deletedFrom(memory).events.has(formatDot({ actor, seq }, shard)),
+      compactedFrom(memory).events.has(formatDot({ actor, seq }, shard)),
     );
   };
   for (
@@ -237,9 +239,9 @@ async function restartAfterDeletion({ world, random }: Run, archive: string): Pr
     world.now < untilMillis;
     await world.pause(pollMillis)
   ) {
-    const regions = world.others(archive).filter(hasDeletedLast);
+    const regions = world.others(archive).filter(hasCompactedLast);
     if (regions.length === 0) continue;
-    world.tally('restart after the last own event was deleted');
+    world.tally('restart after the last own event was compacted');
     return world.restart(random.branch('restart').pick(regions));
   }
 }
@@ -271,7 +273,7 @@ async function probe(world: SimWorld, region: string): Promise<void> {
         await service.submit(command, { maxWaitMillis: 1_000 });
         return service.writeStatus(mutationId);
       });
-      if (status instanceof OperatingError) return `${region} refuses a write of ${type}: ${status.message}`;
+      if (status instanceof OperatingError) return `${region} rejects a write of ${type}: ${status.message}`;
       return status?.state === 'converged'
         ? undefined
         : `a write of ${type} in ${region} does not become stable`;
@@ -288,7 +290,7 @@ async function checkEnd(run: Run): Promise<void> {
     await eventually(world, () => whyNotExpired(world) ?? whyNotQuiet(world.databases));
   // States are computed again in the background after a revision.
   await eventually(world, () => whyOutdated(world.databases));
-  const databases = world.databases.map(withDeleted);
+  const databases = world.databases.map(withCompacted);
   check(
     !world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0,
     '§16: a region has met a gap in its log',
@@ -296,13 +298,13 @@ async function checkEnd(run: Run): Promise<void> {
   checkConverged(databases, observer.isForked && swarm.has('retention'));
   const hasTwin = (region: string): boolean =>
     databases[0]!.shards.some(({ cursors }) => cursors.has(twinOf(region)));
-  check(!world.regions.some(hasTwin), 'the regions store events of another system');
+  check(!world.regions.some(hasTwin), 'the regions store events of another deployment');
   check(!world.telemetry.counts.has('unexpected_errors_total'), 'a region has met an unexpected error');
   const checks = new HistoryChecks(history, databases[0]!, observer);
   checks.checkCommands();
   if (swarm.has('erasures')) await checkErasures(run);
-  if (swarm.has('queries')) await checkPast(run);
-  await run.pages?.checkEnd((whyNot) => eventually(world, whyNot));
+  if (swarm.has('queries')) await checkPointInTimeReads(run);
+  await run.browsers?.checkEnd((whyNot) => eventually(world, whyNot));
   if (observer.isForked || observer.hasLostDecisions) return;
   checks.checkStrongReads();
   if (!swarm.has('moves')) checks.checkLinearizable();
@@ -333,33 +335,33 @@ async function checkErasures({ world }: Run): Promise<void> {
       if (checkErased(database, entity)) world.tally('concurrent change erased');
 }
 
-/** A read of the past equals a replay of the earlier events, whatever has happened to the databases since. */
-async function checkPast({ world, swarm, random }: Run): Promise<void> {
+/** A point-in-time read equals a replay of the earlier events, whatever has happened to the databases since. */
+async function checkPointInTimeReads({ world, swarm, random }: Run): Promise<void> {
   // `escrowHere` also depends on what is known to be stable, and a process knows that only of its own shards.
   const textOf = (value: JsonObject | undefined): string =>
     canonicalText(value ?? null).replaceAll(/"escrowHere":\d+,/g, '');
   for (const entity of swarm.entities) {
     const region = random.pick(world.regions);
     const { memory } = world.database(region);
-    const reader = { database: withDeleted(memory), release: world.releaseOf(region) };
-    const past = replayPast(reader, entity, (times) => random.pick(times));
-    if (!past) continue;
-    const { atMillis } = past;
+    const reader = { database: withCompacted(memory), release: world.releaseOf(region) };
+    const earlier = replayToPointInTime(reader, entity, (times) => random.pick(times));
+    if (!earlier) continue;
+    const { atMillis } = earlier;
     const read = await request(world, region, (service) =>
-      service.readPast(entity, { atMillis }, { maxWaitMillis: 1_000 }),
+      service.readAt(entity, { atMillis }, { maxWaitMillis: 1_000 }),
     );
-    if (read instanceof OperatingError && read.code === 'history_deleted') {
-      const { untilMillis } = JSON.parse(memory.bases.get(entityKey(entity))!.state) as {
+    if (read instanceof OperatingError && read.code === 'history_compacted') {
+      const { untilMillis } = JSON.parse(memory.baseSnapshots.get(entityKey(entity))!.state) as {
         untilMillis: number;
       };
-      check(atMillis < untilMillis, `§16: ${entityKey(entity)} has no past at ${atMillis} in ${region}`);
+      check(atMillis < untilMillis, `§16: ${entityKey(entity)} has no history at ${atMillis} in ${region}`);
       continue;
     }
     const shown = read === undefined || read instanceof OperatingError ? String(read) : textOf(read.value);
     check(
-      shown === textOf(past.value),
-      `${entityKey(entity)} was ${shown} at ${atMillis} in ${region}, and its log gives ${textOf(past.value)}`,
+      shown === textOf(earlier.value),
+      `${entityKey(entity)} was ${shown} at ${atMillis} in ${region}, and its log gives ${textOf(earlier.value)}`,
     );
-    world.tally('read of the past');
+    world.tally('point-in-time read');
   }
 }

@@ -14,43 +14,43 @@ const featureShares = {
   // A client sends its recent commands again in another region.
   outboxes: 0.6,
   feeds: 0.4,
-  // Also reads of the past, at the end of the run.
+  // Also point-in-time reads, at the end of the run.
   queries: 0.5,
   // Live objects, texts and lists in browsers.
-  pages: 0.3,
+  browsers: 0.3,
   strong: 0.6,
   groups: 0.4,
   escrow: 0.7,
   // Bounded counters whose escrow expires.
   leases: 0.4,
   moves: 0.5,
-  members: 0.35,
+  voters: 0.35,
   handovers: 0.5,
   deploys: 0.5,
   // Two releases give one field different policies.
   disputes: 0.35,
   liar: 0.25,
-  // Another system with the same name and keys writes into the topics.
+  // Another deployment with the same name and keys writes into the topics.
   twin: 0.3,
-  // Events are deleted after a few marks.
+  // Events are compacted after a few watermarks.
   retention: 0.4,
   erasures: 0.6,
-  // Entities without a change are deleted after a few marks.
+  // Entities without a change are deleted after a few watermarks.
   expiry: 0.25,
   // Some entities rest for longer than their history.
   quietEntities: 0.6,
-  // One region declares no `historyDays`, and keeps the events that the others delete.
+  // One region declares no `historyDays`, and keeps the events that the others compact.
   archives: 0.4,
   // A Kafka cluster is down for longer than the history.
   outages: 0.35,
   // With `disputes`: the rival policy is in use before the other one is deployed.
   lateDisputes: 0.6,
-  // Verifications run all the time. At the end, rows, events and bases are damaged, and then repaired.
+  // Verifications run all the time. At the end, rows, events and base snapshots are damaged, and then repaired.
   repair: 0.1,
 } as const;
 
-/** Only runs with `retention` have marks. */
-const needMarks: readonly Feature[] = [
+/** Only runs with `retention` have watermarks. */
+const needWatermarks: readonly Feature[] = [
   'erasures',
   'expiry',
   'quietEntities',
@@ -59,7 +59,7 @@ const needMarks: readonly Feature[] = [
   'lateDisputes',
 ];
 
-/** Few of these share a run: with two regions down, most steps of an operator are refused. */
+/** Few of these share a run: with two regions down, most steps of an operator are rejected. */
 const disasterWeights = { restores: 3, forks: 2, destruction: 4, removals: 2 } as const;
 
 export type Feature = keyof typeof featureShares | keyof typeof disasterWeights;
@@ -75,19 +75,19 @@ export interface Shape {
   /** The databases are empty, and the regions first have to join each other. */
   readonly isFirstStart?: boolean;
   /** All types have `historyDays`. */
-  readonly deletesEvents?: boolean;
-  /** With `deletesEvents`: the eventual types have `expires`. */
+  readonly compactsEvents?: boolean;
+  /** With `compactsEvents`: the eventual types have `expires`. */
   readonly expires?: boolean;
-  /** With `deletesEvents`: every second type has no `historyDays`, so only erasures delete its events. */
+  /** With `compactsEvents`: every second type has no `historyDays`, so only erasures delete its events. */
   readonly keepsSomeEvents?: boolean;
-  /** With `deletesEvents`: the region that declares no `historyDays`. */
+  /** With `compactsEvents`: the region that declares no `historyDays`. */
   readonly archive?: string;
   /** All releases also declare `faultyTypes`. */
   readonly hasFaultyTypes?: boolean;
 }
 
 /**
- * What one run consists of. A run that lacks some features reaches states that these would prevent.
+ * What one run consists of. A run without some features reaches states that these would prevent.
  *
  * Source: Groce et al., "Swarm Testing", ISSTA 2012.
  */
@@ -96,8 +96,8 @@ export interface Swarm extends Shape {
   readonly has: (feature: Feature) => boolean;
   /** All features act on these few entities. Those of one type are listed several times, and get most of the requests. */
   readonly entities: readonly EntityRef[];
-  /** How often a client repeats a command that has succeeded, as if it had lost the response. */
-  readonly repeatChance: number;
+  /** How often a client retries a command that has succeeded, as if it had lost the response. */
+  readonly retryChance: number;
   /** How long clients send requests and faults begin. */
   readonly spanMillis: number;
 }
@@ -119,7 +119,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     .filter((feature) => feature !== 'lateDisputes' || others.includes('disputes'))
     // All regions must declare `expires`.
     .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
-  const kept = drawn.filter((feature) => drawn.includes('retention') || !needMarks.includes(feature));
+  const kept = drawn.filter((feature) => drawn.includes('retention') || !needWatermarks.includes(feature));
   const has = (feature: Feature): boolean => kept.includes(feature);
   const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
   const types = [
@@ -144,7 +144,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     // Far more than real clocks. It makes the check of staleness less exact.
     driftPart: has('leases') && random.chance(0.5) ? 0.25 : 0,
     isFirstStart: random.chance(0.2) || has('twin'),
-    deletesEvents: has('retention'),
+    compactsEvents: has('retention'),
     expires: has('expiry'),
     keepsSomeEvents: has('erasures'),
     ...(has('archives') && { archive: random.branch('archive').pick(regions) }),
@@ -152,7 +152,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     features: kept,
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],
-    repeatChance: random.pick([0.05, 0.2, 0.5]),
+    retryChance: random.pick([0.05, 0.2, 0.5]),
     spanMillis: disasters.length > 0 || has('retention') ? 12_000 : random.between(4_000, 8_000),
   };
 }

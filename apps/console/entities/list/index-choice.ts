@@ -9,7 +9,7 @@ export interface RangeEnd {
   readonly text: string;
 }
 
-/** What a person asks of an index, as entered. In an address: `?index=byCustomer&where.customer=c17&gte=2026-01&order=desc`. */
+/** What a user asks of an index, as entered. In an address: `?index=byCustomer&where.customer=c17&gte=2026-01&order=desc`. */
 export interface IndexChoice {
   /** Empty: all entities, by id. */
   readonly index: string;

@@ -16,7 +16,7 @@ import { roleExtension, type DescribedOperation, type OpenApiDocument, type Para
 import { operationOf, tagOf, type OperationOptions } from './operation.decorator.js';
 import { problemResponses, requestFormatErrors } from './problem-responses.js';
 import { requestHeaders } from './request-headers.js';
-import { Schemas } from './schemas.js';
+import { OpenApiSchemas } from './schemas.js';
 
 const mebibyte = 1024 * 1024;
 
@@ -25,7 +25,7 @@ const description = `Active-active replication for services that keep their data
 Every error is an RFC 9457 problem with a \`code\`; docs/reference/errors.md explains each code. gRPC (package \`atoll.v1\`, with
 reflection) has the same operations with the same names.
 
-Every request can name its region in \`Atoll-Expect-Region\`, and its system in \`Atoll-Expect-System\`. Any other region refuses it with
+Every request can name its region in \`Atoll-Expect-Region\`, and its deployment in \`Atoll-Expect-Deployment\`. Any other region rejects it with
 421 \`wrong_region\`.
 
 Limits: ${bodyBytesMax / mebibyte} MiB per body (${batchBodyBytesMax / mebibyte} MiB for a batch), ${operationsMax} operations per change, ${batchChangesMax} changes per batch, ${entityIdLengthMax} characters per id,
@@ -35,7 +35,7 @@ keys, unknown keys and unknown query parameters are errors.`;
 const bearer = 'bearer';
 const text = { type: 'string' } as const;
 const responseHeaders = {
-  'Atoll-System': { description: 'The system of the region', schema: text },
+  'Atoll-Deployment': { description: 'The deployment of the region', schema: text },
   'Atoll-Region': { description: 'The region that sent the response', schema: text },
   'Atoll-Request-Id': { description: 'Id for support, also part of every problem', schema: text },
   'Atoll-Routes': { description: 'Version of `GET /v1/routes`, if that lists processes', schema: text },
@@ -49,7 +49,7 @@ const responseHeaders = {
 
 /** Describes each method of the controllers that has `@Operation`. Paths, parameters and bodies come from Nest's decorators. */
 export function describeApi(controllers: readonly Type[], version: string): OpenApiDocument {
-  const schemas = new Schemas();
+  const schemas = new OpenApiSchemas();
   const paths: Record<string, Record<string, DescribedOperation>> = {};
   for (const controller of controllers) {
     for (const name of Object.getOwnPropertyNames(controller.prototype)) {
@@ -106,7 +106,7 @@ interface OperationDetails extends OperationOptions {
 
 function describeOperation(
   { name, summary, role, response, errors, headers, mediaType, method, tag, inputs }: OperationDetails,
-  schemas: Schemas,
+  schemas: OpenApiSchemas,
 ): DescribedOperation {
   const parameters = [
     ...inputs.flatMap((input) => parametersOf(input, schemas)),
@@ -149,7 +149,7 @@ function describeOperation(
   };
 }
 
-function parametersOf({ from, name, schema }: Input, schemas: Schemas): readonly Parameter[] {
+function parametersOf({ from, name, schema }: Input, schemas: OpenApiSchemas): readonly Parameter[] {
   if (name !== undefined)
     return [{ name, in: 'path', required: true, schema: schemas.convert(schema, 'input') }];
   if (from !== 'query') return [];

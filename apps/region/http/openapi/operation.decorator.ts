@@ -47,7 +47,7 @@ export const writeErrors: readonly ErrorCode[] = [
   'out_of_range',
   'observed_required',
   'precondition_failed',
-  'insufficient_rights',
+  'insufficient_escrow',
   'not_yet_stable',
   'reservation_not_found',
   'reservation_in_other_region',
@@ -90,7 +90,7 @@ export function tagOf(controller: object): string {
   return Reflect.getMetadata(tagKey, controller) as string;
 }
 
-/** The declaration of a handler. Absent if it is not part of the API. */
+/** The description of a handler. Absent if it is not part of the API. */
 export function operationOf(handler: object): OperationOptions | undefined {
   return Reflect.getMetadata(operationKey, handler) as OperationOptions | undefined;
 }
@@ -101,7 +101,7 @@ type Declared = Pick<OperationOptions, 'name' | 'summary' | 'role' | 'response'>
     readonly acceptsQuery?: boolean;
   };
 
-/** Declares an HTTP operation: its role, headers, response and errors. The pipeline and OpenAPI use the same declaration. */
+/** Declares an HTTP operation: its role, headers, response and errors. The pipeline and OpenAPI use the same description. */
 export function Operation({
   headers = [],
   errors = [],

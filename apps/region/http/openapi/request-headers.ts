@@ -4,7 +4,7 @@ import { maxWaitMillisDefault, maxWaitMillisMax } from '@atoll/api/limits.js';
 export const requestHeaders = {
   'Idempotency-Key': {
     description:
-      'Mutation id of the command, preferably `<region>.<uuid version 7>`. A retry with the same id returns the result of the first attempt. While regions are disconnected, a retry in another region stores a second copy, and only one of the copies takes effect. An id of another form is reliable only in the region that first received it, and only within the retention period',
+      'Mutation id of the command, preferably `<region>.<uuid version 7>`. A retry with the same id returns the result of the first attempt. While regions are disconnected, a retry in another region is stored as a second event, and only one of the two takes effect. An id of another form is reliable only in the region that first received it, and only within the retention period',
     example: 'us.019a4f2e-7c00-7d3a-9b1e-0242ac120002',
   },
   'Atoll-Session': {
@@ -13,7 +13,7 @@ export const requestHeaders = {
   },
   'Atoll-Consistency': {
     description:
-      '`eventual`, `session`, `causal`, `bounded;max=<n>ms` (with `;else=fetch`, `redirect` or `refuse`; the default is `fetch`), `quorum`, or `strong` for strong types. The default is `session` with a session token, and `eventual` without. A `causal` read adds the dependencies of the entity to the token. Writes accept `session` and `causal`: no region shows a `causal` write before everything that its token covers',
+      '`eventual`, `session`, `causal`, `bounded;max=<n>ms` (with `;else=fetch`, `redirect` or `reject`; the default is `fetch`), `quorum`, or `strong` for strong types. The default is `session` with a session token, and `eventual` without. A `causal` read adds the dependencies of the entity to the token. Writes accept `session` and `causal`: no region shows a `causal` write before everything that its token covers',
     example: 'session',
   },
   'Atoll-Acks': {

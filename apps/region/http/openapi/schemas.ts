@@ -4,8 +4,8 @@ import type { JsonSchema } from './document.js';
 const definitionsPointer = '#/definitions/';
 const schemasPointer = '#/components/schemas/';
 
-/** Converts zod schemas to those of OpenAPI. Schemas with an id become components, and are referred to. */
-export class Schemas {
+/** Converts zod schemas to those of OpenAPI. Those with an id become components, and are referred to. */
+export class OpenApiSchemas {
   readonly components: Record<string, JsonSchema> = {};
 
   /** @param io whether clients send the value (`input`) or receive it (`output`) */

@@ -13,7 +13,7 @@ import { senderOf, type Sender } from '../sender-of.js';
 import { controlTopicOf, eventTopicShape, PartitionMismatch, topicsIn } from '../topics.js';
 import { connectionFinding } from './connection-finding.js';
 import { problemOf, type Finding } from './finding.js';
-import { topicFindings, type Right, type TopicFacts } from './topic-findings.js';
+import { topicFindings, type Permission, type TopicFacts } from './topic-findings.js';
 
 /** The result of one check of one cluster. */
 export interface ClusterReport {
@@ -72,7 +72,7 @@ export async function checkCluster(settings: KafkaSettings, region: string): Pro
  *
  * @throws PartitionMismatch in the second case
  */
-export async function refuseOtherShardCount(settings: KafkaSettings): Promise<void> {
+export async function rejectOtherShardCount(settings: KafkaSettings): Promise<void> {
   const { clientId, region, shards } = settings;
   const { name } = eventTopicShape(settings, region);
   const { topics } = await AdminClient.use(clientId, clusterOf(settings, region), (admin) =>
@@ -80,11 +80,11 @@ export async function refuseOtherShardCount(settings: KafkaSettings): Promise<vo
   ).catch(() => ({ topics: [] }));
   const partitions = topics[0]?.partitions.length ?? 0;
   if (partitions <= shards) return;
-  const refuseIn = async (admin: AdminClient): Promise<void> => {
+  const rejectIn = async (admin: AdminClient): Promise<void> => {
     const { senders } = await readHeartbeats(
       admin,
       settings,
-      await admin.metadata([controlTopicOf(settings.system)]),
+      await admin.metadata([controlTopicOf(settings.deployment)]),
     );
     const other = senders?.find((one) => one.region !== region && one.shardCount === partitions);
     if (!other) return;
@@ -92,7 +92,7 @@ export async function refuseOtherShardCount(settings: KafkaSettings): Promise<vo
     throw new PartitionMismatch(`topic ${name} has ${partitions} partitions: ${problem}; ${remedy}`);
   };
   const results = await Promise.allSettled(
-    Object.keys(settings.brokers).map((one) => AdminClient.use(clientId, clusterOf(settings, one), refuseIn)),
+    Object.keys(settings.brokers).map((one) => AdminClient.use(clientId, clusterOf(settings, one), rejectIn)),
   );
   for (const result of results)
     if (result.status === 'rejected' && result.reason instanceof PartitionMismatch) throw result.reason;
@@ -101,8 +101,8 @@ export async function refuseOtherShardCount(settings: KafkaSettings): Promise<vo
 /** Only the first request has to succeed. Managed services do not support all others, and what is unknown is no finding. */
 async function inspect(admin: AdminClient, settings: KafkaSettings, region: string): Promise<ClusterReport> {
   const shapes = topicsIn(settings, region);
-  const names = new Set([...shapes.map(({ name }) => name), controlTopicOf(settings.system)]);
-  const metadata = await admin.metadata([...names], { withRights: true });
+  const names = new Set([...shapes.map(({ name }) => name), controlTopicOf(settings.deployment)]);
+  const metadata = await admin.metadata([...names], { withPermissions: true });
   const ownTopic = eventTopicShape(settings, settings.region).name;
   const [topics, addresses, group] = await Promise.all([
     checkTopics(admin, settings, shapes, metadata),
@@ -120,7 +120,7 @@ async function inspect(admin: AdminClient, settings: KafkaSettings, region: stri
 }
 
 /** Positions in the bits of `topicAuthorizedOperations`. */
-const rightBits = { Read: 3, Write: 4, Describe: 8 } as const;
+const permissionBits = { Read: 3, Write: 4, Describe: 8 } as const;
 
 async function checkTopics(
   admin: AdminClient,
@@ -131,10 +131,10 @@ async function checkTopics(
   const withCode = (code: string): readonly TopicShape[] =>
     shapes.filter(({ name }) => codeName(topicOf(metadata, name)?.errorCode ?? 0) === code);
   const existing = withCode('NONE').map(({ name }) => name);
-  // Topics are created without their settings if the cluster refuses these.
+  // Topics are created without their settings if the cluster rejects these.
   const missing = withCode('UNKNOWN_TOPIC_OR_PARTITION').map((shape) => ({ ...shape, config: {} }));
   const configs = existing.length > 0 ? await admin.configs(existing).catch(() => undefined) : undefined;
-  const refusals =
+  const rejections =
     missing.length === 0
       ? []
       : await admin
@@ -143,7 +143,7 @@ async function checkTopics(
             missing.map(({ name }) => ({ topic: name, code: '', message: messageOf(error) })),
           );
 
-  const controlTopic = controlTopicOf(settings.system);
+  const controlTopic = controlTopicOf(settings.deployment);
   const isLocal = shapes.some(({ name }) => name === controlTopic);
   const written = [eventTopicShape(settings, settings.region).name, controlTopic];
   const facts = shapes.map((shape): TopicFacts => {
@@ -153,7 +153,7 @@ async function checkTopics(
       ...(isLocal ? ['Read' as const] : []),
       ...(written.includes(shape.name) ? ['Write' as const] : []),
     ];
-    const mayNotCreate = refusals.some((one) => one.topic === shape.name && isDenial(one.code));
+    const mayNotCreate = rejections.some((one) => one.topic === shape.name && isDenial(one.code));
     return {
       shape,
       isControl: shape.name === controlTopic,
@@ -166,18 +166,18 @@ async function checkTopics(
       config: typeof config === 'object' ? config : isDenial(config) ? 'denied' : new Map(),
     };
   });
-  const refused = refusals.filter(({ code }) => !isDenial(code));
+  const rejected = rejections.filter(({ code }) => !isDenial(code));
   const creation: Finding = {
     cause: 'creation',
     severity: 'error',
-    problem: `the cluster does not create the missing topics ${refused
+    problem: `the cluster does not create the missing topics ${rejected
       .map(({ topic }) => topic)
       .sort()
-      .join(', ')}: ${refused[0]?.message}`,
+      .join(', ')}: ${rejected[0]?.message}`,
     remedy:
       'set ATOLL_KAFKA_REPLICATION_FACTOR to what the cluster allows, or create the topics as docs/operating/kafka.md describes',
   };
-  return [...topicFindings(facts, metadata.brokers.length), ...(refused.length > 0 ? [creation] : [])];
+  return [...topicFindings(facts, metadata.brokers.length), ...(rejected.length > 0 ? [creation] : [])];
 }
 
 function isDenial(code: string | undefined): boolean {
@@ -186,14 +186,14 @@ function isDenial(code: string | undefined): boolean {
 
 function deniedOf(
   topic: TopicMetadata | undefined,
-  needed: readonly (keyof typeof rightBits)[],
-): readonly Right[] {
+  needed: readonly (keyof typeof permissionBits)[],
+): readonly Permission[] {
   if (!topic) return [];
   if (isDenial(codeName(topic.errorCode))) return ['Describe', ...needed];
-  const has = (right: keyof typeof rightBits): boolean =>
-    ((topic.topicAuthorizedOperations >> rightBits[right]) & 1) === 1;
-  // The topic was described. So a cluster that does not list this right lists none.
-  return has('Describe') ? needed.filter((right) => !has(right)) : [];
+  const has = (permission: keyof typeof permissionBits): boolean =>
+    ((topic.topicAuthorizedOperations >> permissionBits[permission]) & 1) === 1;
+  // The topic was described. So a cluster that does not list this permission lists none.
+  return has('Describe') ? needed.filter((permission) => !has(permission)) : [];
 }
 
 /** Clients send their records to the address that a broker advertises, not to the configured one. */
@@ -225,9 +225,9 @@ async function checkGroup(admin: AdminClient, settings: KafkaSettings): Promise<
     return [];
   return [
     {
-      cause: 'rights',
+      cause: 'permissions',
       severity: 'error',
-      problem: `the account lacks the right Read on the consumer groups ${prefix}*, which the driver kafkajs needs`,
+      problem: `the account does not have the permission Read on the consumer groups ${prefix}*, which the driver kafkajs needs`,
       remedy: 'add the ACL as docs/operating/kafka.md describes, or set ATOLL_KAFKA_DRIVER=platformatic',
     },
   ];
@@ -270,7 +270,7 @@ async function readHeartbeats(
   settings: KafkaSettings,
   metadata: ClusterMetadata,
 ): Promise<{ readonly senders: readonly Sender[] | undefined; readonly throttleMillis: number }> {
-  const topic = topicOf(metadata, controlTopicOf(settings.system));
+  const topic = topicOf(metadata, controlTopicOf(settings.deployment));
   const leaderId = topic?.partitions.find(({ partitionIndex }) => partitionIndex === 0)?.leaderId;
   const leader = metadata.brokers.find(({ nodeId }) => nodeId === leaderId);
   if (!topic || !leader) {
@@ -309,7 +309,7 @@ function heartbeatFindings(
       cause: 'no-heartbeats',
       severity: 'warning',
       problem: `the cluster that ATOLL_KAFKA names for ${region} has no heartbeat of that region, so ${region} does not read it`,
-      remedy: `start ${region}. If it runs, compare ATOLL_KAFKA and ATOLL_SYSTEM of both regions`,
+      remedy: `start ${region}. If it runs, compare ATOLL_KAFKA and ATOLL_DEPLOYMENT of both regions`,
     },
   ];
 }

@@ -15,7 +15,7 @@ describe('the problems of a cluster', () => {
   it('include an outage only when it lasts, and until the first request succeeds', () => {
     const state = new ClusterState();
     const fail = (nowMillis: number): readonly Cause[] => {
-      state.failed('publish', new Error('refused'), nowMillis);
+      state.failed('publish', new Error('rejected'), nowMillis);
       state.checked([found('unreachable')], nowMillis);
       return causes(state, nowMillis);
     };
@@ -36,13 +36,13 @@ describe('the problems of a cluster', () => {
     state.failed('read', new Error('timed out'), 0);
     state.failed('read', new Error('closed'), 10_000);
     expect(state.reported(10_000)[0]?.problem).toMatch(/cannot read: timed out$/);
-    state.checked([found('rights', 'error')], 10_000);
-    expect(causes(state, 10_000)).toEqual(['rights']);
+    state.checked([found('permissions', 'error')], 10_000);
+    expect(causes(state, 10_000)).toEqual(['permissions']);
     state.checked([], 12_000);
     expect(causes(state, 12_000)).toEqual([]);
   });
 
-  it('name a refused record once, and end when the setting is corrected', () => {
+  it('name a rejected record once, and end when the setting is corrected', () => {
     const state = new ClusterState();
     state.recordSkipped(2_000_000, 0);
     expect(causes(state, 0)).toEqual(['record-size']);

@@ -16,7 +16,7 @@ const graceMillisOf: Partial<Record<Cause, number>> = {
   'no-heartbeats': 60_000,
 };
 
-/** Longer than an attempt takes. An operation that is not repeated has ended, for example with the loss of its shard. */
+/** Longer than an attempt takes. An operation that is not retried has ended, for example with the loss of its shard. */
 const failureMillisMax = 20_000;
 
 /** How long a single record is reported that was not published or not read. */
@@ -59,7 +59,7 @@ export class ClusterState {
     this.#forgetOld(nowMillis);
     const known = this.#failures.get(operation);
     // The first text stays, so that the log does not get a line for each way in which a connection fails.
-    const finding = refusalFinding(error) ?? known?.finding ?? failureFinding(operation, error);
+    const finding = rejectionFinding(error) ?? known?.finding ?? failureFinding(operation, error);
     this.#failures.set(operation, {
       sinceMillis: known?.sinceMillis ?? nowMillis,
       lastMillis: nowMillis,
@@ -75,9 +75,9 @@ export class ClusterState {
     return true;
   }
 
-  /** The cluster has refused a record for its size. */
+  /** The cluster has rejected a record for its size. */
   recordSkipped(bytes: number, nowMillis: number): void {
-    const problem = `the cluster has refused a record of ${bytes} bytes as too large`;
+    const problem = `the cluster has rejected a record of ${bytes} bytes as too large`;
     this.#note(recordSizeFinding(problem, 'max.message.bytes'), nowMillis);
   }
 
@@ -88,7 +88,7 @@ export class ClusterState {
         severity: 'warning',
         problem:
           'a compressed batch was skipped, because it is damaged or expands to more than a region writes',
-        remedy: 'find the other client that writes to the topics of Atoll, and remove its right Write',
+        remedy: 'find the other client that writes to the topics of Atoll, and remove its permission Write',
       },
       nowMillis,
     );
@@ -132,36 +132,36 @@ function isBlocking({ cause, severity }: Finding): boolean {
 }
 
 const tooFewReplicas = {
-  problem: 'the cluster refuses records, because fewer replicas are in sync than min.insync.replicas',
+  problem: 'the cluster rejects records, because fewer replicas are in sync than min.insync.replicas',
   remedy: 'start the missing brokers. If all run, set min.insync.replicas below the replication factor',
 };
 
 /** By error code of Kafka's protocol. */
-const refusals: Readonly<Record<string, Pick<Finding, 'problem' | 'remedy'>>> = {
+const rejections: Readonly<Record<string, Pick<Finding, 'problem' | 'remedy'>>> = {
   INVALID_TIMESTAMP: {
     problem:
-      'the cluster refuses records, because their timestamp differs too much from the clock of the broker',
+      'the cluster rejects records, because their timestamp differs too much from the clock of the broker',
     remedy:
       'correct the clocks, or raise message.timestamp.before.max.ms and message.timestamp.after.max.ms of the topics',
   },
   NOT_ENOUGH_REPLICAS: tooFewReplicas,
   NOT_ENOUGH_REPLICAS_AFTER_APPEND: tooFewReplicas,
   INVALID_RECORD: {
-    problem: 'the cluster refuses records as invalid',
+    problem: 'the cluster rejects records as invalid',
     remedy:
       'switch off the validation of schemas for the topics of Atoll. The log of the broker names the reason',
   },
   TOPIC_AUTHORIZATION_FAILED: {
-    problem: 'the account lacks the right Read or Write on a topic',
+    problem: 'the account does not have the permission Read or Write on a topic',
     remedy: 'add the ACLs as docs/operating/kafka.md describes',
   },
 };
 
-function refusalFinding(error: unknown): Finding | undefined {
-  const refusal = codesOf(error)
-    .map((code) => refusals[code])
+function rejectionFinding(error: unknown): Finding | undefined {
+  const rejection = codesOf(error)
+    .map((code) => rejections[code])
     .find((one) => one !== undefined);
-  return refusal && { cause: 'failure', severity: 'error', ...refusal };
+  return rejection && { cause: 'failure', severity: 'error', ...rejection };
 }
 
 function failureFinding(operation: Operation, error: unknown): Finding {

@@ -4,7 +4,7 @@ import { checkCluster, findingsOf, type ClusterReport } from './check-kafka.js';
 import { ClusterState, type Operation } from './cluster-state.js';
 import { problemOf } from './finding.js';
 
-export { refuseOtherShardCount } from './check-kafka.js';
+export { rejectOtherShardCount } from './check-kafka.js';
 
 /** Pause between two checks of a cluster: while it works, and while something fails. */
 const checkMillis = 15_000;

@@ -21,7 +21,7 @@ export async function connectionFinding(
 ): Promise<Finding> {
   if (codesOf(error).includes('SASL_AUTHENTICATION_FAILED'))
     return security(
-      `the brokers refuse the password of the account ${cluster.sasl?.username} (SASL)`,
+      `the brokers reject the password of the account ${cluster.sasl?.username} (SASL)`,
       `correct username and password in ATOLL_KAFKA_SASL, ${restart}`,
     );
   const greetings = await Promise.all(
@@ -85,7 +85,7 @@ async function tlsFinding(
     );
   if (outcome.kind === 'alert')
     return security(
-      `${address} refuses the TLS handshake, and probably requires ${tls?.cert ? 'another' : 'a'} client certificate`,
+      `${address} rejects the TLS handshake, and probably requires ${tls?.cert ? 'another' : 'a'} client certificate`,
       `set cert and key in ATOLL_KAFKA_TLS to a valid certificate that the brokers trust, ${restart}`,
     );
   if (outcome.kind !== 'closed' && outcome.kind !== 'other-protocol') return undefined;

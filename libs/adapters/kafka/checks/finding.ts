@@ -4,7 +4,7 @@ import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.
 export type Cause =
   | 'unreachable'
   | 'security'
-  | 'rights'
+  | 'permissions'
   | 'settings-unknown'
   | 'advertised-address'
   | 'shared-cluster'

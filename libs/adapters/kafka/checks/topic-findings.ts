@@ -2,14 +2,14 @@ import type { TopicShape } from '../driver.js';
 import { limits } from '../settings.js';
 import type { Finding } from './finding.js';
 
-export type Right = 'Describe' | 'Read' | 'Write' | 'Create';
+export type Permission = 'Describe' | 'Read' | 'Write' | 'Create';
 
 /** What a cluster says about a topic that this region uses. */
 export interface TopicFacts {
   readonly shape: TopicShape;
   readonly isControl: boolean;
-  /** The rights that this region needs and lacks. */
-  readonly denied: readonly Right[];
+  /** The permissions that this region needs and does not have. */
+  readonly denied: readonly Permission[];
   /** Empty if the topic does not exist. */
   readonly partitions: readonly PartitionFacts[];
   /** Empty if the cluster does not describe settings. */
@@ -36,14 +36,14 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
 
   add(
     topics.filter(({ denied }) => denied.length > 0),
-    () => rightsFinding(topics),
+    () => permissionsFinding(topics),
   );
   add(
     existing.filter(({ config }) => config === 'denied'),
     (names) => ({
       cause: 'settings-unknown',
       severity: 'warning',
-      problem: `the settings of ${names} are not checked, because the account lacks the right DescribeConfigs`,
+      problem: `the settings of ${names} are not checked, because the account does not have the permission DescribeConfigs`,
       remedy: 'add an ACL that allows DescribeConfigs on these topics',
     }),
   );
@@ -103,7 +103,7 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
         'add replicas with kafka-reassign-partitions.sh, and set ATOLL_KAFKA_REPLICATION_FACTOR for new topics',
     }),
   );
-  add(existing.filter(lacksReplicas), (names) => ({
+  add(existing.filter(hasTooFewReplicas), (names) => ({
     cause: 'replicas',
     severity: 'warning',
     problem: `${names}: a partition has no leader, or fewer replicas in sync than min.insync.replicas`,
@@ -121,16 +121,16 @@ export function recordSizeFinding(problem: string, setting: string): Finding {
   };
 }
 
-function rightsFinding(topics: readonly TopicFacts[]): Finding {
-  const lacking = topics.filter(({ denied }) => denied.length > 0);
-  const list = [...Map.groupBy(lacking, ({ denied }) => denied.join(' and '))]
-    .map(([rights, same]) => `${rights} on ${same.map(({ shape }) => shape.name).join(', ')}`)
+function permissionsFinding(topics: readonly TopicFacts[]): Finding {
+  const deniedTopics = topics.filter(({ denied }) => denied.length > 0);
+  const list = [...Map.groupBy(deniedTopics, ({ denied }) => denied.join(' and '))]
+    .map(([permissions, same]) => `${permissions} on ${same.map(({ shape }) => shape.name).join(', ')}`)
     .join('; ');
-  const needsCreate = lacking.some(({ denied }) => denied.includes('Create'));
+  const needsCreate = deniedTopics.some(({ denied }) => denied.includes('Create'));
   return {
-    cause: 'rights',
+    cause: 'permissions',
     severity: 'error',
-    problem: `${needsCreate ? 'topics are missing, and ' : ''}the account lacks rights: ${list}`,
+    problem: `${needsCreate ? 'topics are missing, and ' : ''}the account is missing permissions: ${list}`,
     remedy: `add the ACLs ${needsCreate ? 'or create the topics, ' : ''}as docs/operating/kafka.md describes`,
   };
 }
@@ -148,7 +148,7 @@ function isLimitedByTime(topic: TopicFacts): boolean {
   return numberOf(topic, 'retention.ms') >= 0 && settingOf(topic, 'cleanup.policy') !== 'compact';
 }
 
-function lacksReplicas(topic: TopicFacts): boolean {
+function hasTooFewReplicas(topic: TopicFacts): boolean {
   return topic.partitions.some(
     ({ hasLeader, inSync }) => !hasLeader || inSync < numberOf(topic, 'min.insync.replicas'),
   );

@@ -63,7 +63,7 @@ export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
   };
 }
 
-/** The type of kafkajs is a union with one member per mechanism, so it needs a cast. */
+/** The type of kafkajs is a union with one variant per mechanism, so it needs a cast. */
 function saslOf({ mechanism, username, password }: ClusterSasl): SASLOptions {
   return { mechanism, username, password } as SASLOptions;
 }

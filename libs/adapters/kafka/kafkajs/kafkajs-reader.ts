@@ -90,6 +90,6 @@ function fetchedRecord(message: KafkaMessage): FetchedRecord {
 
 function proofOf(headers: IHeaders | undefined): Uint8Array | undefined {
   const proof = headers?.[proofHeader];
-  if (Array.isArray(proof)) return undefined; // a repeated header is not from Atoll
+  if (Array.isArray(proof)) return undefined; // a duplicate header is not from Atoll
   return proof === undefined ? undefined : Buffer.from(proof as Buffer);
 }

@@ -34,7 +34,7 @@ export type TopicMetadata = metadataV12.MetadataResponseTopic;
 export type Broker = metadataV12.MetadataResponseBroker;
 
 /** Why a cluster does not create a topic. */
-export interface CreationRefusal {
+export interface CreationRejection {
   readonly topic: string;
   /** Of Kafka's protocol, such as `POLICY_VIOLATION`. */
   readonly code: string;
@@ -62,10 +62,10 @@ export function codeName(code: number): string {
 }
 
 /**
- * Describes and creates topics, for both drivers. The admin clients of the libraries do not show the rights of an account, and they
+ * Describes and creates topics, for both drivers. The admin clients of the libraries do not show the permissions of an account, and they
  * ask for all topics of the cluster, so they fail while any foreign partition has no leader.
  *
- * Methods reject if a broker does not respond. What a broker refuses is in their results.
+ * Methods throw if a broker does not respond. Their results say what a broker has rejected.
  */
 export class AdminClient {
   readonly #client: Base;
@@ -83,17 +83,17 @@ export class AdminClient {
   /** @param broker absent: the first configured address that accepts a connection */
   metadata(
     topics: readonly string[],
-    { withRights = false, broker }: { withRights?: boolean; broker?: Broker } = {},
+    { withPermissions = false, broker }: { withPermissions?: boolean; broker?: Broker } = {},
   ): Promise<ClusterMetadata> {
-    return this.#request('Metadata', broker, [...topics], false, withRights);
+    return this.#request('Metadata', broker, [...topics], false, withPermissions);
   }
 
-  /** A topic that exists is no refusal. With `validateOnly`, nothing is created. */
+  /** A topic that exists is no rejection. With `validateOnly`, nothing is created. */
   async createTopics(
     shapes: readonly TopicShape[],
     { brokers, controllerId }: ClusterMetadata,
     { validateOnly = false } = {},
-  ): Promise<readonly CreationRefusal[]> {
+  ): Promise<readonly CreationRejection[]> {
     // The first versions of the request cannot validate.
     if (validateOnly && (await this.#api('CreateTopics')).version === 0) return [];
     const topics = shapes.map(({ name, partitions, replicationFactor, config }) => ({
@@ -103,20 +103,20 @@ export class AdminClient {
       assignments: [],
       configs: Object.entries(config).map(([name, value]) => ({ name, value })),
     }));
-    const request = async (broker?: Broker): Promise<readonly CreationRefusal[]> =>
+    const request = async (broker?: Broker): Promise<readonly CreationRejection[]> =>
       (await this.#request('CreateTopics', broker, topics, limits.requestMillisMax, validateOnly)).topics
         .map(({ name, errorCode, errorMessage }) => {
           const code = codeName(errorCode);
           return { topic: name, code, message: errorMessage?.replace(/\.$/, '') || code };
         })
         .filter(({ code }) => code !== 'NONE' && code !== 'TOPIC_ALREADY_EXISTS');
-    const refusals = await request();
+    const rejections = await request();
     // Only brokers with KRaft pass the request on.
-    if (!refusals.some(({ code }) => code === 'NOT_CONTROLLER')) return refusals;
+    if (!rejections.some(({ code }) => code === 'NOT_CONTROLLER')) return rejections;
     return request(brokers.find(({ nodeId }) => nodeId === controllerId));
   }
 
-  /** By topic: its settings, including those that it inherits from the broker, or the code of the refusal. */
+  /** By topic: its settings, including those that it inherits from the broker, or the code of the rejection. */
   async configs(
     topics: readonly string[],
   ): Promise<ReadonlyMap<string, ReadonlyMap<string, string | null | undefined> | string>> {
@@ -191,7 +191,7 @@ export class AdminClient {
     return response.throttleTimeMs;
   }
 
-  /** A broker checks the right before it finds that the group has no such member. */
+  /** A broker checks the permission before it finds that the group has no such member. */
   async mayJoinGroup(groupId: string): Promise<boolean> {
     const { errorCode } = await this.#request('Heartbeat', undefined, groupId, 0, 'none', null);
     return codeName(errorCode) !== 'GROUP_AUTHORIZATION_FAILED';
@@ -231,7 +231,7 @@ export class AdminClient {
 }
 
 /** A managed service may forbid settings. Each is optional, and the checks report what follows from a missing one. */
-function isRefusedSetting({ code }: CreationRefusal): boolean {
+function isRejectedSetting({ code }: CreationRejection): boolean {
   return code === 'POLICY_VIOLATION' || code === 'INVALID_CONFIG';
 }
 
@@ -252,10 +252,12 @@ export function createTopics(
       return false;
     });
     if (missing.length === 0) return false;
-    const refusals = await admin.createTopics(missing, metadata);
+    const rejections = await admin.createTopics(missing, metadata);
     const plain = missing.map((shape) => ({ ...shape, config: {} }));
-    const [refusal] = refusals.some(isRefusedSetting) ? await admin.createTopics(plain, metadata) : refusals;
-    if (refusal) throw new Error(`topic ${refusal.topic} cannot be created: ${refusal.message}`);
+    const [rejection] = rejections.some(isRejectedSetting)
+      ? await admin.createTopics(plain, metadata)
+      : rejections;
+    if (rejection) throw new Error(`topic ${rejection.topic} cannot be created: ${rejection.message}`);
     return true;
   });
 }

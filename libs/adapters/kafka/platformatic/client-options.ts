@@ -27,7 +27,7 @@ export function clientOptions(clientId: string, cluster: Cluster): BaseOptions {
   };
 }
 
-/** The client listens for one error of a connection. A second one, such as a reset after a refused password, would end the process. */
+/** The client listens for one error of a connection. A second one, such as a reset after a rejected password, would end the process. */
 export function ignoreLateErrors<T extends Pick<Base, 'connections'>>(client: T): T {
   client.connections.on('connecting', ({ connection }: { readonly connection: Connection }) =>
     connection.on('error', () => undefined),

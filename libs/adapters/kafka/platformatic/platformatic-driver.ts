@@ -70,7 +70,7 @@ class PlatformaticSender implements Sender {
 
   /**
    * The topic may have been created again with fewer partitions. The client would then send records to other partitions, and its own
-   * repetition of a request would end the process with an uncaught error.
+   * retry of a request would end the process with an uncaught error.
    */
   async #send(topic: string, records: readonly OutgoingRecord[]): Promise<void> {
     const { topics } = await this.#producer.metadata({ topics: [topic] });

@@ -157,6 +157,6 @@ function copyOf(value: Buffer | null): Uint8Array {
 
 function proofOf(headers: readonly (readonly [Buffer | null, Buffer | null])[]): Uint8Array | undefined {
   const proofs = headers.filter(([name]) => name?.toString() === proofHeader);
-  const proof = proofs.length === 1 ? proofs[0]?.[1] : undefined; // a repeated header is not from Atoll
+  const proof = proofs.length === 1 ? proofs[0]?.[1] : undefined; // a duplicate header is not from Atoll
   return proof ? Buffer.from(proof) : undefined;
 }

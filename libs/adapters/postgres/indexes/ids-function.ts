@@ -4,8 +4,8 @@ import { shortened } from '../sql-text.js';
 import { hashOf } from './index-sql.js';
 
 /**
- * Readers have no rights in the schema `atoll`, so the function runs as its owner. It checks the role of the caller itself. The
- * right to some columns is not enough: the result shows the values of the indexed fields.
+ * Readers have no privileges in the Postgres schema `atoll`, so the function runs as its owner. It checks the role of the caller itself. The
+ * privilege on some columns is not enough: the result shows the values of the indexed fields.
  */
 const idsFunction = `
 create or replace function atoll_data.ids(type text, index text, keys jsonb default '[]') returns text[]

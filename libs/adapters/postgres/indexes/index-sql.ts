@@ -106,7 +106,7 @@ export function buildStepSql(index: IndexDefinition): string {
       select * into build from atoll.entity_index
       where hash = ${literal(hashOf(index))} and built_to is not null for update skip locked;
       if not found then return; end if;
-      -- A step that a crash loses is repeated. Commits need not wait for its flush.
+      -- A step that a crash loses is retried. Commits need not wait for its flush.
       set local synchronous_commit = off;
       if build.total is null then
         percent := least(100, 100.0 * ${countedPagesMax} * 8192 / greatest(1, pg_relation_size('atoll.entity')));

@@ -14,7 +14,7 @@ import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-de
 import type { IndexProgress } from '@atoll/engine/ports/entity-indexes.js';
 import type { Connections } from '../connections.js';
 import { lockNotAvailable, sqlStateOf } from '../failures.js';
-import { lockSchema } from '../migrate.js';
+import { lockDatabaseSchema } from '../migrate.js';
 import type { Row, Statement } from '../protocol/binary-query.js';
 import { buildStepSql, hashOf, triggerSql } from './index-sql.js';
 
@@ -28,7 +28,7 @@ const lockMillisMax = 100;
 const waitForVacuum = 'set local lock_timeout = 2000; lock table atoll.entity in share update exclusive mode';
 
 /** Locks the rows in one order, so that two processes cannot deadlock. */
-const renewDeclarations: Statement = {
+const renewDeclaredIndexes: Statement = {
   name: 'atoll_renew_indexes',
   text: `
     update atoll.entity_index set declared_at = clock_timestamp()
@@ -42,7 +42,7 @@ export async function declareIndexes(
   indexes: readonly IndexDefinition[],
 ): Promise<void> {
   const unknown = new Map(indexes.map((index) => [hashOf(index), index]));
-  for (const [hash] of await connections.run(renewDeclarations, [[...unknown.keys()]]))
+  for (const [hash] of await connections.run(renewDeclaredIndexes, [[...unknown.keys()]]))
     unknown.delete(hash as string);
   if (unknown.size === 0) return;
   await changeIndexes(connections, async (client) => {
@@ -71,7 +71,7 @@ async function changeIndexes(
   try {
     await connections.transaction(async (client) => {
       await client.query(`${waitForVacuum}; set local lock_timeout = ${lockMillisMax}`);
-      await lockSchema(client);
+      await lockDatabaseSchema(client);
       const types = new Set(await change(client));
       const { rows } = await client.query<{ id: number; definition: string }>(
         'select id, definition from atoll.entity_index where hash is not null order by id',

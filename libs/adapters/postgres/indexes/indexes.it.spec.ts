@@ -70,11 +70,11 @@ function row(number: number, value: Json, shard = 0): EntityRow {
   };
 }
 
-/** Inserts the carts 0 to `count - 1`. @param members arguments of `json_build_object`, which can use the number `n` */
-async function insertCarts(count: number, members: string): Promise<void> {
+/** Inserts the carts 0 to `count - 1`. @param properties arguments of `json_build_object`, which can use the number `n` */
+async function insertCarts(count: number, properties: string): Promise<void> {
   await query(`
     insert into atoll.entity select 0, 'cart', lpad(n::text, 6, '0'), convert_to(repeat('s', 300), 'UTF8'),
-      convert_to(json_build_object(${members})::text, 'UTF8')
+      convert_to(json_build_object(${properties})::text, 'UTF8')
     from generate_series(0, ${count - 1}) as n`);
 }
 
@@ -98,7 +98,7 @@ afterEach(async () => {
 afterAll(() => database?.drop());
 
 describe('the build of an index', () => {
-  test('does not begin while a commit runs that lacks the trigger, and lets other commits pass', async () => {
+  test('does not begin while a commit runs that does not have the trigger, and lets other commits pass', async () => {
     const log = await open();
     await insertCarts(2, `'board', 'a'`);
     const commit = await holding(moveTo('b', 0));
@@ -149,7 +149,7 @@ describe('the build of an index', () => {
 
   test('equals a scan although two processes write, one without the index, and the builder is killed', async () => {
     const [count, boards] = [1_000, 5];
-    const [declaring, lacking, builder] = [await open(), await open(), await open('builder')];
+    const [declaring, withoutIndex, builder] = [await open(), await open(), await open('builder')];
     await insertCarts(count, `'board', n % ${boards}, 'rank', n, 'tags', array[n % 7]`);
     // No process writes this cart. The builder is killed while it waits for it.
     const last = await holding(`select from atoll.entity where id = '${idOf(count - 1)}' for update`);
@@ -201,7 +201,7 @@ describe('the build of an index', () => {
     }
 
     // A deadlock would fail a commit or a step.
-    const running = [write(declaring, 0), write(lacking, 1), read(), buildTwice()];
+    const running = [write(declaring, 0), write(withoutIndex, 1), read(), buildTwice()];
     await Promise.race(running).finally(() => (isOver = true));
     await Promise.all(running);
     const entities = await declaring.listEntities('cart', undefined, count);
@@ -209,7 +209,7 @@ describe('the build of an index', () => {
     for (const index of [byBoard, byTag])
       for (let key = 0; key <= 7; key += 1) {
         const scanned = scanIndex(entities, { index, where: [key], order: 'asc', limit: count });
-        expect((await pagesOf(lacking, { index, where: [key] })).flat()).toEqual(
+        expect((await pagesOf(withoutIndex, { index, where: [key] })).flat()).toEqual(
           scanned.map(({ position }) => position.id),
         );
         entries += scanned.length;

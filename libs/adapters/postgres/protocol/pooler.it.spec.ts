@@ -10,13 +10,13 @@ import {
   vi,
   type TestContext,
 } from 'vitest';
-import { CommitRefused, LogUnavailable } from '@atoll/engine/ports/event-log.js';
+import { CommitRejected, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { eventLogContract } from '@atoll/test/contracts/event-log.contract.js';
 import { cart, entityRow, storedEvent, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { execute } from '@atoll/test/integration/own-database.js';
 import { startPgBouncer, type PgBouncer } from '@atoll/test/integration/pg-bouncer.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
-import { DatabaseRefused } from '../failures.js';
+import { DatabaseRejected } from '../failures.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 
 let database: ScratchDatabase;
@@ -108,12 +108,12 @@ describe('behind PgBouncer', () => {
     for (const spy of spies) spy.mockRestore();
   });
 
-  test('a refused commit writes nothing, and leaves no transaction open', async (context) => {
+  test('a rejected commit writes nothing, and leaves no transaction open', async (context) => {
     const log = await open(await through(context, { default_pool_size: 1 }));
     const writer = await Writer.of(log);
     await writer.write(eventOf(log, 1));
     const again = writer.write({ ...eventOf(log, 1), entities: [entityRow(cart('1'))] });
-    await expect(again).rejects.toBeInstanceOf(CommitRefused);
+    await expect(again).rejects.toBeInstanceOf(CommitRejected);
     expect(await log.listEntities('cart', undefined, 1)).toEqual([]);
     await writer.write(eventOf(log, 2));
   });
@@ -137,9 +137,9 @@ describe('behind PgBouncer', () => {
       (url: string) => `${url}?options=-cjit%3Doff`,
       /remove it from ATOLL_POSTGRES_URL/,
     ],
-  ] as const)('%s is refused with its remedy', async ([, settings, change, remedy], context) => {
+  ] as const)('%s is rejected with its remedy', async ([, settings, change, remedy], context) => {
     const opening = open(change(await through(context, settings)));
-    await expect(opening).rejects.toBeInstanceOf(DatabaseRefused);
+    await expect(opening).rejects.toBeInstanceOf(DatabaseRejected);
     await expect(opening).rejects.toThrow(remedy);
   });
 });

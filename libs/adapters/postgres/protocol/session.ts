@@ -14,7 +14,7 @@ import { BinaryQuery, type ParameterWriter, type Row, type Statement } from './b
 /** `snapshot`: read only, in the snapshot that another transaction has exported under this name. */
 export type TransactionMode = 'read committed' | 'repeatable read read only' | { readonly snapshot: string };
 
-/** Checks a new connection before its first use. @throws DatabaseRefused to reject it */
+/** Checks a new connection before its first use. @throws DatabaseRejected to reject it */
 export type ConnectionCheck = (client: pg.ClientBase) => Promise<void>;
 
 /** How statements are sent over one connection. The methods throw the errors of `pg`. */
@@ -45,7 +45,7 @@ const fixedSettings = {
   lock_timeout: '0',
   transaction_timeout: '0',
   idle_session_timeout: '0',
-  // Ends the locks of a process that is paused or cut off.
+  // Ends the locks of a process that is paused or disconnected.
   idle_in_transaction_session_timeout: '60s',
 
   timezone: 'UTC',
@@ -112,7 +112,7 @@ async function isPooled(client: pg.ClientBase): Promise<boolean> {
 const serverAndDatabase = `
   concat(pg_postmaster_start_time(), ' ', (select oid from pg_database where datname = current_database()))`;
 
-/** What follows `select`. It leaves out the settings that this version of Postgres lacks. */
+/** What follows `select`. It leaves out the settings that this version of Postgres does not have. */
 function applySettings(settings: Readonly<Record<string, string>>, scope: 'session' | 'transaction'): string {
   const rows = Object.entries(settings).map(([name, value]) => `('${name}', '${value}')`);
   return `pg_catalog.set_config(name, value, ${scope === 'transaction'})

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { cart, entityRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
-import { DatabaseRefused } from '../failures.js';
+import { DatabaseRejected } from '../failures.js';
 import {
   openPostgresEventLog,
   type PostgresEventLog,
@@ -25,9 +25,9 @@ async function open(changes: Partial<PostgresEventLogOptions> = {}): Promise<Pos
   return log;
 }
 
-async function refusalOf(url = database.url): Promise<string> {
+async function rejectionOf(url = database.url): Promise<string> {
   const error: unknown = await open({ url }).catch((thrown: unknown) => thrown);
-  expect(error).toBeInstanceOf(DatabaseRefused);
+  expect(error).toBeInstanceOf(DatabaseRejected);
   return (error as Error).message;
 }
 
@@ -40,7 +40,7 @@ test('a start names all problems of a database with their remedies, and creates 
   await alterDatabase('set default_transaction_read_only = on');
   await alterDatabase('set session_replication_role = replica');
   await alterDatabase('connection limit 9');
-  expect((await refusalOf()).split('\n')).toEqual([
+  expect((await rejectionOf()).split('\n')).toEqual([
     expect.stringMatching(/default_transaction_read_only is on; turn it off/),
     expect.stringMatching(/fsync = off.*; set fsync = on/),
     expect.stringMatching(/session_replication_role is replica.*; reset it/),
@@ -49,22 +49,22 @@ test('a start names all problems of a database with their remedies, and creates 
   expect((await database.sql.query(`select from pg_namespace where nspname = 'atoll'`)).rowCount).toBe(0);
 });
 
-test('a database that cannot store all texts is refused', async () => {
+test('a database that cannot store all texts is rejected', async () => {
   const name = `${database.name}_latin`;
   await database.sql.query(
     `create database ${name} encoding 'LATIN1' locale_provider libc locale 'C' template template0`,
   );
-  const refusal = await refusalOf(`${database.url}_latin`).finally(() =>
+  const rejection = await rejectionOf(`${database.url}_latin`).finally(() =>
     database.superuser.query(`drop database ${name} with (force)`),
   );
-  expect(refusal).toMatch(/encoding LATIN1.*create database/);
+  expect(rejection).toMatch(/encoding LATIN1.*create database/);
 });
 
-test('a wrong login is refused at once', async () => {
-  expect(await refusalOf(database.url.replace('@', 'x@'))).toMatch(
+test('a wrong login is rejected at once', async () => {
+  expect(await rejectionOf(database.url.replace('@', 'x@'))).toMatch(
     /28P01.*correct the role and its password/,
   );
-  expect(await refusalOf(`${database.url}x`)).toMatch(/3D000.*create database/);
+  expect(await rejectionOf(`${database.url}x`)).toMatch(/3D000.*create database/);
 });
 
 test('a process reports a password that was changed, while its connections still work', async () => {
@@ -79,7 +79,7 @@ test('a process reports a password that was changed, while its connections still
   expect(await log.owners()).toHaveLength(4);
 });
 
-test('tables that were changed are reported by a running process, and refused with the statements that repair them', async () => {
+test('tables that were changed are reported by a running process, and rejected with the statements that repair them', async () => {
   const log = await open();
   await log.declareIndexes([{ type: 'cart', by: [], orderBy: null }]);
   await database.sql.query(`
@@ -92,7 +92,7 @@ test('tables that were changed are reported by a running process, and refused wi
   ]);
   await expect(log.cursors(), 'row security hides no rows').rejects.toThrow(/row-level security/);
 
-  const statements = (await refusalOf()).split('\n').filter((line) => line.endsWith(';'));
+  const statements = (await rejectionOf()).split('\n').filter((line) => line.endsWith(';'));
   expect(statements.toSorted()).toEqual([
     '  alter table atoll.cursor no force row level security;',
     '  alter table atoll.entity enable trigger index_cart;',
@@ -136,7 +136,7 @@ test('a region needs none of the functions that managed services withhold, and u
   expect(await (await open()).database.read()).toMatchObject({ loss: undefined });
 });
 
-test('an inspection finds what a start would refuse or stop for, and changes nothing', async () => {
+test('an inspection finds what a start would reject or stop for, and changes nothing', async () => {
   const inspect = (changes = {}) =>
     inspectDatabase({ url: database.url, region: 'eu', shards: 4, ...changes });
   const textsOf = async (changes = {}) => (await inspect(changes)).problems.map(({ problem }) => problem);
@@ -144,12 +144,12 @@ test('an inspection finds what a start would refuse or stop for, and changes not
   const log = await open();
   expect(await inspect()).toMatchObject({ problems: [], hasStarted: true });
   expect(await textsOf({ shards: 8 })).toEqual([expect.stringContaining('created with 4 shards')]);
-  expect(await textsOf({ system: 'staging' })).toEqual([
-    expect.stringContaining(`belongs to system 'default'`),
+  expect(await textsOf({ deployment: 'staging' })).toEqual([
+    expect.stringContaining(`belongs to deployment 'default'`),
   ]);
   await database.sql.query('update atoll.region_identity set database_oid = 1');
-  expect(await textsOf()).toEqual([expect.stringMatching(/cannot serve.*is a copy/)]);
+  expect(await textsOf()).toEqual([expect.stringMatching(/cannot serve.*is a clone/)]);
   expect(await log.database.read()).toMatchObject({ loss: undefined });
   await database.sql.query(`insert into atoll.migration (number, name) values (99, 'later')`);
-  expect(await textsOf()).toEqual([expect.stringContaining('upgrade the program')]);
+  expect(await textsOf()).toEqual([expect.stringContaining('upgrade Atoll')]);
 });

@@ -37,15 +37,15 @@ interface Facts {
   readonly connections_max: number;
   readonly connections_free: number;
   /** Statements. */
-  readonly missing_rights: readonly string[];
+  readonly missing_privileges: readonly string[];
   readonly table_repairs: readonly string[];
 }
 
 /**
- * The statements that give the current role what it lacks. It needs no superuser: only the database, its two schemas with
+ * The statements that give the current role the missing privileges. It needs no superuser: only the database, its two schemas with
  * everything in them, and what every role may use unless an administrator has revoked that.
  */
-const missingRights = `
+const missingPrivileges = `
   with wanted_schema(name) as (values ('atoll'), ('atoll_data')),
   found as (
     select oid, nspname, nspowner from pg_namespace where nspname in (select name from wanted_schema)
@@ -108,7 +108,7 @@ const readFacts = `
     current_setting('session_replication_role') <> 'replica' as fires_triggers,
     current_setting('synchronous_standby_names') <> '' as waits_for_standby,
     exists (select from pg_stat_replication) as has_standby,
-    array(${missingRights}) as missing_rights, array(${tableRepairs}) as table_repairs, limits.*
+    array(${missingPrivileges}) as missing_privileges, array(${tableRepairs}) as table_repairs, limits.*
   from (${connectionLimits}) as limits`;
 
 /** Changes nothing. A region does not start with a problem of the severity `error`. @throws the errors of `pg` */
@@ -184,7 +184,7 @@ function warning(problem: string, remedy: string): DatabaseProblem {
 function* serverProblems(facts: Facts): Iterable<DatabaseProblem> {
   if (facts.version < versionMin)
     yield error(`Postgres has version ${facts.version}`, `use version ${versionMin} or newer`);
-  // SQL_ASCII converts nothing. With any other encoding, a character that it lacks would fail a commit.
+  // SQL_ASCII converts nothing. With any other encoding, a character that it does not have would fail a commit.
   if (facts.encoding !== 'UTF8' && facts.encoding !== 'SQL_ASCII')
     yield error(
       `the database has the encoding ${facts.encoding}, which cannot store all texts`,
@@ -237,8 +237,11 @@ function* durabilityProblems(facts: Facts, { standby }: DatabaseNeeds): Iterable
 }
 
 function* schemaProblems(facts: Facts): Iterable<DatabaseProblem> {
-  if (facts.missing_rights.length > 0)
-    yield error('the Postgres role of this region lacks rights', runAsAdministrator(facts.missing_rights));
+  if (facts.missing_privileges.length > 0)
+    yield error(
+      'the Postgres role of this region is missing privileges',
+      runAsAdministrator(facts.missing_privileges),
+    );
   if (facts.table_repairs.length > 0)
     yield error(
       'tables of Atoll are unlogged, have row security, or have disabled triggers',

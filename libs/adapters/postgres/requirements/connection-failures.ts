@@ -84,11 +84,11 @@ export function adviceFor(error: unknown, url: string): ConnectionAdvice {
   );
 }
 
-export const seeRights = 'docs/operating/postgres.md says which rights the role needs';
+export const seePrivileges = 'docs/operating/postgres.md says which privileges the role needs';
 
 function grantFor({ routine }: pg.DatabaseError, url: string): string {
-  // The function of Postgres that checks the right to connect. Unlike the message, its name is in no language.
-  if (routine !== 'CheckMyDatabase') return seeRights;
+  // The function of Postgres that checks the privilege to connect. Unlike the message, its name is in no language.
+  if (routine !== 'CheckMyDatabase') return seePrivileges;
   const { pathname, username } = new URL(url);
   const [database, role] = [pathname.slice(1), username].map((name) =>
     pg.escapeIdentifier(decodeURIComponent(name)),

@@ -3,7 +3,7 @@ import type { ClockSample } from '@atoll/core/clocks/clock-check.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import { ConnectionFailed, Connections } from '../connections.js';
 import { findUnreadable, readTypes } from '../declared-types.js';
-import { DatabaseRefused, messageOf } from '../failures.js';
+import { DatabaseRejected, messageOf } from '../failures.js';
 import { pendingMigrations } from '../migrate.js';
 import { migrations } from '../migrations.js';
 import { defaults, needsOf, type PostgresEventLogOptions } from '../postgres-event-log.js';
@@ -23,7 +23,7 @@ export interface DatabaseReport {
 
 type Options = typeof defaults & PostgresEventLogOptions;
 
-/** Finds what `openPostgresEventLog` would refuse or report. It changes nothing, blocks no process of the region, and never rejects. */
+/** Finds what `openPostgresEventLog` would reject or report. It changes nothing, blocks no process of the region, and never throws. */
 export async function inspectDatabase(given: PostgresEventLogOptions): Promise<DatabaseReport> {
   const options = { ...defaults, ...given };
   const needs = needsOf(options);
@@ -59,19 +59,19 @@ const nothing: DatabaseReport = { problems: [], facts: [], hasStarted: false };
 
 function problemOf(thrown: unknown): DeploymentProblem {
   if (thrown instanceof ConnectionFailed) return error(thrown.problem, thrown.advice.remedy);
-  if (thrown instanceof DatabaseRefused)
+  if (thrown instanceof DatabaseRejected)
     return error(thrown.message, 'check that ATOLL_POSTGRES_URL leads to the database of this region');
   return error(`the check has failed: ${messageOf(thrown)}`, 'look at the log of Postgres');
 }
 
-/** @throws DatabaseRefused */
+/** @throws DatabaseRejected */
 async function inspectContent(client: ClientBase, options: Options): Promise<DatabaseReport> {
   const server = await readServerIdentity(client);
   const isWithheld = server.systemIdentifier === '0' || server.timeline === 0;
   const facts = isWithheld ? ['it withholds its identity, so a failover is checked like a restart'] : [];
   const pending = (await pendingMigrations(client)).length;
   if (pending === migrations.length) return { ...nothing, facts: [...facts, 'empty until the first start'] };
-  // The statements below need the current schema.
+  // The statements below need the current database schema.
   if (pending > 0)
     return {
       problems: [],
@@ -94,13 +94,13 @@ async function inspectContent(client: ClientBase, options: Options): Promise<Dat
   for (const detail of unreadable)
     problems.push(
       error(
-        `the declaration cannot read events that this region stores: ${detail}`,
-        'undo this change of the declaration',
+        `the schema cannot read events that this region stores: ${detail}`,
+        'undo this change of the schema',
       ),
     );
   const content =
     found.kind === 'own'
       ? `in use as ${found.identity.actor}`
-      : `the next start takes over this copy of ${options.copyOf}`;
+      : `the next start takes over this clone of ${options.cloneOf}`;
   return { problems, facts: [...facts, content], hasStarted: found.kind === 'own' };
 }

@@ -2,7 +2,7 @@ import pg from 'pg';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase, type TestRole } from '@atoll/test/integration/scratch-database.js';
-import { DatabaseRefused } from '../failures.js';
+import { DatabaseRejected } from '../failures.js';
 import { openPostgresEventLog } from '../postgres-event-log.js';
 
 let database: ScratchDatabase;
@@ -24,11 +24,11 @@ async function open(url: string): Promise<void> {
 /** The statements that the error tells an administrator to run. */
 async function statementsFor({ url }: TestRole): Promise<readonly string[]> {
   const error: unknown = await open(url).catch((thrown: unknown) => thrown);
-  expect(error).toBeInstanceOf(DatabaseRefused);
+  expect(error).toBeInstanceOf(DatabaseRejected);
   return (error as Error).message.split('\n').filter((line) => line.endsWith(';'));
 }
 
-test('the owner of a database needs no further right', async () => {
+test('the owner of a database needs no further privilege', async () => {
   await open(database.url);
   const role =
     'select rolsuper, rolcreaterole, rolreplication, rolbypassrls from pg_roles where rolname = user';
@@ -37,7 +37,7 @@ test('the owner of a database needs no further right', async () => {
   ]);
 });
 
-test('a role that may not create schemas is refused with the grant that it lacks', async () => {
+test('a role that may not create schemas is rejected with the missing grant', async () => {
   const role = await database.createRole();
   const statements = await statementsFor(role);
   expect(statements).toEqual([
@@ -47,7 +47,7 @@ test('a role that may not create schemas is refused with the grant that it lacks
   await open(role.url);
 });
 
-test('a role that may not connect is refused with the grant that it lacks', async () => {
+test('a role that may not connect is rejected with the missing grant', async () => {
   const role = await database.createRole();
   const name = new URL(role.url).pathname.slice(1);
   await database.superuser.query(`
@@ -59,7 +59,7 @@ test('a role that may not connect is refused with the grant that it lacks', asyn
   await open(role.url);
 });
 
-test('a role needs no right on the database if its schemas exist', async () => {
+test('a role needs no privilege on the database if its schemas exist', async () => {
   const role = await database.createRole();
   await database.superuser.query(
     `create schema atoll authorization ${role.name}; create schema atoll_data authorization ${role.name}`,
@@ -67,7 +67,7 @@ test('a role needs no right on the database if its schemas exist', async () => {
   await open(role.url);
 });
 
-test('a database that another role created is refused with the statements that hand it over', async () => {
+test('a database that another role created is rejected with the statements that hand it over', async () => {
   await open(database.url);
   const role = await database.createRole();
   await database.superuser.query('revoke execute on function pg_postmaster_start_time() from public');
@@ -128,7 +128,7 @@ test('a role that may read one type sees nothing of the others', async () => {
   expect(seen).toEqual(['cart 1']);
 });
 
-test('a role without any right cannot keep a region from starting, or from learning a type', async () => {
+test('a role without any privilege cannot keep a region from starting, or from learning a type', async () => {
   await open(database.url);
   const reader = new pg.Client({ connectionString: (await database.createRole()).url });
   await reader.connect();

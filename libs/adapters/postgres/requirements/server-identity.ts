@@ -2,7 +2,7 @@ import type { ClientBase, QueryResult } from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
 
 /**
- * Identifies the server and its history. At least one value changes after a restore, a copy by dump or a failover.
+ * Identifies the server and its history. At least one value changes after a restore, a clone by dump or a failover.
  *
  * Some managed services withhold the functions that return them. The value is then 0, which equals every other value. Another
  * server is still noticed by the time of its start, and checked like a restored snapshot (PROTOCOL §9).

@@ -23,14 +23,14 @@ afterAll(async () => {
 const cursors = new Map([['eu~1', 1]]);
 
 it.each(['[]', '{"eu~1": -1}', '{"eu~1": 1e999}'])(
-  'names a mark with the cursors %s, and the statement that removes it',
+  'names a watermark with the cursors %s, and the statement that removes it',
   async (damaged) => {
-    for (const createdMillis of [1, 2]) await log.addMark(owner, { cursors, createdMillis }, 9);
-    await database.sql.query('update atoll.mark set cursors = $1 where created_millis = 2', [damaged]);
-    const error = (await log.marks(0, [0]).catch((thrown: unknown) => thrown)) as Error;
+    for (const createdMillis of [1, 2]) await log.addWatermark(owner, { cursors, createdMillis }, 9);
+    await database.sql.query('update atoll.watermark set cursors = $1 where created_millis = 2', [damaged]);
+    const error = (await log.watermarks(0, [0]).catch((thrown: unknown) => thrown)) as Error;
     expect(error).toMatchObject({ name: 'OperatingError', code: 'internal' });
     await database.sql.query(/delete from .*/.exec(error.message)![0]);
-    expect(await log.marks(0, [0])).toEqual([{ cursors, createdMillis: 1 }]);
+    expect(await log.watermarks(0, [0])).toEqual([{ cursors, createdMillis: 1 }]);
   },
 );
 

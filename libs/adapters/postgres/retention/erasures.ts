@@ -5,7 +5,7 @@ import type { EntityRef } from '@atoll/core/events/event.js';
 import type { ErasureRow, OwnedShard, StreamPart } from '@atoll/engine/ports/retention-log.js';
 import type { Connections } from '../connections.js';
 import type { Statement } from '../protocol/binary-query.js';
-import { isOwner } from './deletions.js';
+import { isOwner } from './compaction.js';
 
 const selectErasures = `
     select encode(event, 'hex'), (extract(epoch from applied_at) * 1000)::int8,

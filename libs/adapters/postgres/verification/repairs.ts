@@ -40,7 +40,7 @@ export async function restoreEvent(
 /** The triggers of the indexes replace the entries of the entity. */
 export function replaceEntity(
   connections: Connections,
-  { entity, shard, fence, row, baseBefore, base }: EntityReplacement,
+  { entity, shard, fence, row, baseSnapshotBefore, baseSnapshot }: EntityReplacement,
 ): Promise<boolean> {
   const key = [entity.type, entity.id];
   const isOfEntity = 'entity_type = $1 and entity_id = $2';
@@ -49,16 +49,16 @@ export function replaceEntity(
       'select from atoll.shard_owner where shard = $1::int2 and owner_epoch = $2::int8 and batch = $3::int8 for share',
       [shard, fence.ownerEpoch, fence.batch],
     );
-    const bases = await client.query<{ state: Buffer }>(
-      `select state from atoll.base where ${isOfEntity} for update`,
+    const baseSnapshots = await client.query<{ state: Buffer }>(
+      `select state from atoll.base_snapshot where ${isOfEntity} for update`,
       key,
     );
-    if (owned.rowCount === 0 || bases.rows[0]?.state.toString() !== baseBefore) return false;
-    if (base)
+    if (owned.rowCount === 0 || baseSnapshots.rows[0]?.state.toString() !== baseSnapshotBefore) return false;
+    if (baseSnapshot)
       await client.query(
-        `insert into atoll.base (entity_type, entity_id, shard, events, state) values ($1, $2, $3, $4, $5)
+        `insert into atoll.base_snapshot (entity_type, entity_id, shard, events, state) values ($1, $2, $3, $4, $5)
          on conflict (entity_type, entity_id) do update set shard = excluded.shard, events = excluded.events, state = excluded.state`,
-        [...key, shard, base.events, Buffer.from(base.state)],
+        [...key, shard, baseSnapshot.events, Buffer.from(baseSnapshot.state)],
       );
     await client.query(`delete from atoll.checkpoint where ${isOfEntity}`, key);
     await deleteUnparsableRow(client, key);
@@ -77,7 +77,7 @@ export function replaceEntity(
 const dataException = '22';
 
 /**
- * The triggers fail for a value that is no JSON, so the entries of the entity are still those of its last right value. No trigger
+ * The triggers fail for a value that is no JSON, so the entries of the entity are still those of its last correct value. No trigger
  * fires for a change of the type, or for a row without one.
  */
 async function deleteUnparsableRow(client: ClientBase, key: string[]): Promise<void> {

@@ -21,7 +21,7 @@ const readEntityRows: Statement = {
         from (
           (select id from atoll.entity where type = $1::text and id >= $2::text order by id limit $3::int8)
           union
-          (select entity_id from atoll.base where entity_type = $1::text and entity_id >= $2::text order by entity_id limit $3::int8)
+          (select entity_id from atoll.base_snapshot where entity_type = $1::text and entity_id >= $2::text order by entity_id limit $3::int8)
           order by id limit $3::int8
         ) as wanted
         left join lateral (select shard, state, value from atoll.entity where type = $1::text and id = wanted.id offset 0) as entity on true

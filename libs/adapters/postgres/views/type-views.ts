@@ -5,7 +5,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Connections } from '../connections.js';
 import { lockNotAvailable, messageOf, sqlStateOf } from '../failures.js';
 import { createIdsFunction } from '../indexes/ids-function.js';
-import { ensureSchema, lockSchema } from '../migrate.js';
+import { ensureSchema, lockDatabaseSchema } from '../migrate.js';
 import { jsonLiteral, literal, quoted, shortened } from '../sql-text.js';
 import { freshnessFunctions } from './freshness.js';
 import { columnExpression, shapedExpression, type ColumnType, type ViewedField } from './view-columns.js';
@@ -34,7 +34,7 @@ export function viewedType({ name, fields, indexes }: EntityType): ViewedType {
 }
 
 export interface TypeViews {
-  /** Views of schema `atoll_data` that this call created or changed. */
+  /** Views of the Postgres schema `atoll_data` that this call created or changed. */
   readonly created: readonly string[];
   /** Views that could not change, with the reason of Postgres. */
   readonly kept: readonly KeptView[];
@@ -58,11 +58,11 @@ interface ExistingView {
 const lockMillisMax = 20;
 
 /**
- * Creates a read-only view per entity type in schema `atoll_data`. Its columns are the id, each field with the type of its
+ * Creates a read-only view per entity type in the Postgres schema `atoll_data`. Its columns are the id, each field with the type of its
  * values, and the whole value; a field named `id` or `value` is only part of the value. Deleted entities are left out. A field that
- * the stored value lacks shows what reads show.
+ * the stored value is missing shows what reads show.
  *
- * A view changes only when its type does, and keeps the rights of other roles. Views of other types are dropped.
+ * A view changes only when its type does, and keeps the privileges of other roles. Views of other types are dropped.
  *
  * @param isSettled false while the process may not have heard the other regions: a field that may be removed then stays as it is
  */
@@ -72,7 +72,7 @@ export async function createTypeViews(
   isSettled: boolean,
 ): Promise<TypeViews> {
   return connections.transaction(async (client) => {
-    await lockSchema(client);
+    await lockDatabaseSchema(client);
     await ensureSchema(client, 'atoll_data');
     await client.query(freshnessFunctions);
     await createIdsFunction(
@@ -132,7 +132,7 @@ function withRemovalsOf(view: ExistingView | undefined, type: ViewedType): Viewe
   return { ...type, fields };
 }
 
-/** A right of another role on a view, or on one of its columns. */
+/** A privilege of another role on a view, or on one of its columns. */
 interface Grant {
   readonly column: string | null;
   /** Grants it again, after the view was created anew. */

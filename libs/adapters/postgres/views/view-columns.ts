@@ -8,9 +8,9 @@ export interface ViewedField {
   readonly name: string;
   /** Name and options of the merge policy. */
   readonly policy: Json;
-  /** What reads show while the stored value lacks the field. Default: null. */
+  /** What reads show while the stored value does not have the field. Default: null. */
   readonly unwritten?: Json;
-  /** True if the code of this region does not declare the field. Then its schema is unknown. */
+  /** True if the code of this region does not declare the field. Then its value schema is unknown. */
   readonly isLearned?: boolean;
   /** True if no release declares it any more. The view leaves it out. */
   readonly isRemoved?: boolean;
@@ -41,7 +41,7 @@ const policyColumns: Readonly<Record<string, ColumnType>> = {
 };
 
 /**
- * The SQL expression of a field's column. Its type follows from the declaration: rows can be filtered, grouped, sorted and
+ * The SQL expression of a field's column. Its type follows from the schema: rows can be filtered, grouped, sorted and
  * summed without casts.
  *
  * A value of another type, written under an earlier schema version, is null. It must not fail the query.
@@ -76,7 +76,7 @@ export function columnExpression(
 function columnTypeOf({ policy, isLearned }: ViewedField, typeBefore: ColumnType | undefined): ColumnType {
   if (!isObject(policy)) return 'jsonb';
   if (policy.name === 'last-writer-wins') {
-    // After a rollback, reports still use the type that the schema had.
+    // After a rollback, reports still use the type that the value schema had.
     if (isLearned === true) return typeBefore ?? 'jsonb';
     const accepted = scalarTypeOf(policy.schema ?? null);
     return accepted === undefined ? 'jsonb' : scalarColumns[accepted.type];

@@ -55,7 +55,7 @@ describe('add-wins map of counters', () => {
       .thenEverywhere({ tea: 2 });
   });
 
-  it('removes the increments that one of the copies of a removal had seen', () => {
+  it('removes the increments that one of the attempts of a removal had seen', () => {
     scenario(addWinsMap(counter()))
       .write('us', at('tea', by(1)))
       .send('us', 'ap')

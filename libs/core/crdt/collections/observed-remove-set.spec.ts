@@ -37,7 +37,7 @@ describe('add-wins set', () => {
       .thenEverywhere(['milk']);
   });
 
-  it('removes what one of the copies of a removal had seen', () => {
+  it('removes what one of the attempts of a removal had seen', () => {
     scenario(addWinsSet())
       .write('us', add('tea'))
       .send('us', 'eu')
@@ -67,7 +67,7 @@ describe('add-wins set', () => {
       .thenEverywhere([]);
   });
 
-  it('keeps an element removed if a delete-wins delete was repeated after its removal', () => {
+  it('keeps an element removed if a delete-wins delete was retried after its removal', () => {
     scenario(addWinsSet(), 'delete-wins')
       .delete('us', { as: 'deleted' })
       .write('us', add('tea'))
@@ -100,7 +100,7 @@ describe('add-wins set', () => {
   });
 });
 
-describe('a set with a schema', () => {
+describe('a set with a value schema', () => {
   const years: ValueSchema = {
     description: { type: 'integer' },
     check: (value) =>
@@ -121,7 +121,7 @@ describe('a set with a schema', () => {
     expect(policy.description).toMatchObject({ schema: years.description });
   });
 
-  it('still removes an element that an earlier schema accepted', () => {
+  it('still removes an element that an earlier value schema accepted', () => {
     const time = { wallMillis: 1, counter: 0, actor: 'eu~1' };
     const stamp = { dot: { actor: 'eu~1', seq: 2 }, time, hasObserved: false };
     const policy = addWinsSet(years);
@@ -163,7 +163,7 @@ describe('remove-wins set', () => {
       .thenEverywhere([]);
   });
 
-  it('drops an add after two removals if the first removal was repeated after it', () => {
+  it('drops an add after two removals if the first removal was retried after it', () => {
     scenario(removeWinsSet())
       .write('eu', remove('tea'), { as: 'removed' })
       .write('eu', remove('tea'))

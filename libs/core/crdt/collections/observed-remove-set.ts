@@ -160,9 +160,9 @@ function decide({ name, schema, has }: DecidingSet, operation: Operation): Decis
   const checked = schema?.check(element) ?? { kind: 'valid', value: element };
   if (checked.kind === 'valid' && isElement(checked.value))
     return { kind: 'accepted', change: { op, element: checked.value } };
-  // Elements that an earlier version of the schema accepted can be removed.
+  // Elements that an earlier version of the value schema accepted can be removed.
   if (op === 'remove' && has(element)) return { kind: 'accepted', change: { op, element } };
-  const detail = checked.kind === 'invalid' ? checked.message : 'The declared schema returns no scalar.';
+  const detail = checked.kind === 'invalid' ? checked.message : 'The value schema returns no scalar.';
   return invalidValue('/element', detail);
 }
 

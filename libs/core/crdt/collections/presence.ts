@@ -81,8 +81,8 @@ export const removeWins: PresencePolicy<RemoveWins> = {
     log.forEach((stamped, at) => {
       const { change, dot, covers, isEffective } = stamped;
       if (change === 'remove' || !isEffective || !removals.every(covers)) return;
-      // A retried add can cover a removal, and not an earlier one that was repeated after the add.
-      if (stamped.copies && !logged.every((removal) => covers(removal.dot))) return;
+      // A retried add can cover a removal, and not an earlier one that was retried after the add.
+      if (stamped.attempts && !logged.every((removal) => covers(removal.dot))) return;
       if (isRemovedByItsOwnEvent(log, at)) return;
       adds = withDotOf(without(adds, covers), dot);
     });
@@ -100,9 +100,9 @@ export const removeWins: PresencePolicy<RemoveWins> = {
 /** Replaces the removals that the new one has seen: an add that has seen the new one has seen them too. */
 function withRemoval(
   removals: readonly Dot[],
-  { dot, everyCopyCovers }: StampedChange<SetOperation>,
+  { dot, everyAttemptCovers }: StampedChange<SetOperation>,
 ): readonly Dot[] {
-  return withDotOf(without(removals, everyCopyCovers), dot);
+  return withDotOf(without(removals, everyAttemptCovers), dot);
 }
 
 /** True if the same event removes the element after adding it. The changes of one event are adjacent in the log. */

@@ -172,7 +172,7 @@ function stamped(change: unknown, { dot, time, known }: KnownSteps): StampedChan
     time,
     event: { dot, time, context: emptyVector },
     covers,
-    everyCopyCovers: covers,
+    everyAttemptCovers: covers,
     observes: covers,
     canonicalDotOf: (same) => same,
     isEffective: true,

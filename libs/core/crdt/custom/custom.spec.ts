@@ -18,7 +18,7 @@ const votes: CustomPolicy<Votes, Vote> = {
   decide: (_value, { for: candidate }) =>
     typeof candidate === 'string' && /^[a-z]/.test(candidate)
       ? { change: { for: candidate } }
-      : { refuse: 'There is no such candidate.', path: '/for' },
+      : { reject: 'There is no such candidate.', path: '/for' },
   apply: (value, change) => ({ ...value, [change.for]: (value[change.for] ?? 0) + 1 }),
   isChange: (json) => typeof json === 'object' && json !== null && 'for' in json,
 };
@@ -76,7 +76,7 @@ describe('custom', () => {
       .thenConflicts('eu~1:0:1 | us~1:0:1');
   });
 
-  it('rejects refused and undeclared operations, and those on which decide throws', () => {
+  it('rejects rejected and undeclared operations, and those on which decide throws', () => {
     const throwing: CustomPolicy<Votes, Vote> = {
       ...votes,
       decide: (_value, operation) => ({ change: { for: (operation.for as string).toLowerCase() } }),
@@ -96,9 +96,9 @@ describe('custom', () => {
     ['undefined', undefined],
     ['null', null],
     ['a string', 'ann'],
-    ['neither a change nor a refusal', {}],
-    ['a refusal without a message', { refuse: 7 }],
-    ['a refusal with an invalid path', { refuse: 'No.', path: 7 }],
+    ['neither a change nor a rejection', {}],
+    ['a rejection without a message', { reject: 7 }],
+    ['a rejection with an invalid path', { reject: 'No.', path: 7 }],
     ['an undefined change', { change: undefined }],
     ['a change that is NaN', { change: Number.NaN }],
     ['a change with an infinite number', { change: { for: Infinity } }],
@@ -283,7 +283,7 @@ describe('checkLaws', () => {
       'codec',
       { apply: () => new Date(0) as unknown as Votes, value: (value) => (value as unknown) instanceof Date },
     ],
-    ['samples that are all refused', 'samples', { decide: () => ({ refuse: 'no' }) }],
+    ['samples that are all rejected', 'samples', { decide: () => ({ reject: 'no' }) }],
   ];
 
   it.each(broken)('finds %s (%s)', (_name, law, change) => {

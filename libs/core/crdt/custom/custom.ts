@@ -23,8 +23,8 @@ interface CustomStamp {
 }
 
 /** Rejects an operation with a message. */
-interface CustomRefusal {
-  readonly refuse: string;
+interface CustomRejection {
+  readonly reject: string;
   /** JSON pointer into the operation. */
   readonly path?: string;
 }
@@ -44,7 +44,7 @@ export interface CustomPolicy<Value extends Json, Change extends Json> {
   readonly operations: readonly string[];
   readonly initial: Value;
   /** Runs once, in the region that accepts the command. */
-  readonly decide: (value: Value, operation: Operation) => { readonly change: Change } | CustomRefusal;
+  readonly decide: (value: Value, operation: Operation) => { readonly change: Change } | CustomRejection;
   /** Runs in every region. */
   readonly apply: (value: Value, change: Change, stamp: CustomStamp) => Value;
   /** True if `decide` could have returned this change. Checks the changes of peers (INV-14). Default: accepts any JSON. */
@@ -130,16 +130,16 @@ function readDecision<Value extends Json, Change extends Json>(
 ): Decision<Change> {
   const invalid = invalidValue(
     '',
-    `The decide function of ${own.name} returned neither { change } with valid JSON nor { refuse }.`,
+    `The decide function of ${own.name} returned neither { change } with valid JSON nor { reject }.`,
   );
   if (typeof result !== 'object' || result === null) return invalid;
   if ('change' in result) {
     const change = asPeersRead(own, result.change);
     return change === undefined ? invalid : { kind: 'accepted', change };
   }
-  const { refuse, path = '' } = result as Partial<CustomRefusal>;
-  if (typeof refuse !== 'string' || typeof path !== 'string') return invalid;
-  return { kind: 'rejected', code: 'precondition_failed', detail: refuse, path };
+  const { reject, path = '' } = result as Partial<CustomRejection>;
+  if (typeof reject !== 'string' || typeof path !== 'string') return invalid;
+  return { kind: 'rejected', code: 'precondition_failed', detail: reject, path };
 }
 
 /** Limit for the nesting of a change. Less than that of an event, which adds its envelope and the maps around the policy. */

@@ -7,7 +7,7 @@ import {
   playCounterSteps,
   retriedSales,
 } from '@atoll/test/properties/bounded-counter-histories.js';
-import { hasCopies, inRandomOrder, randomBelow } from '@atoll/test/properties/entity-histories.js';
+import { hasDuplicates, inRandomOrder, randomBelow } from '@atoll/test/properties/entity-histories.js';
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
 import type { EntityState } from '../../entity/entity-state.js';
@@ -72,7 +72,7 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
   };
 
   test('INV-12: the counter is within its bounds in every region after every event', () => {
-    const met = { copies: 0, rejected: 0, deletes: 0, stable: 0, unstable: 0, revoked: 0, discarded: 0 };
+    const met = { attempts: 0, rejected: 0, deletes: 0, stable: 0, unstable: 0, revoked: 0, discarded: 0 };
     fc.assert(
       fc.property(counterSteps(), (steps) => {
         let hasDiscarded = false;
@@ -82,8 +82,8 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
           hasDiscarded ||= (escrow?.revocations.discarded.length ?? 0) > 0;
         });
         if (hasDiscarded) met.discarded += 1;
-        if (isLeased || hasCopies(events)) met.copies += 1;
-        if (rejected.has('insufficient_rights')) met.rejected += 1;
+        if (isLeased || hasDuplicates(events)) met.attempts += 1;
+        if (rejected.has('insufficient_escrow')) met.rejected += 1;
         const texts = events.map(({ changes }) => JSON.stringify(changes));
         if (events.some(({ kind }) => kind === 'delete') && rejected.has('not_yet_stable')) met.deletes += 1;
         if (isLeased || texts.some((text) => text.includes('"stableCredits"'))) met.stable += 1;
@@ -118,7 +118,7 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
 });
 
 test.each(Object.entries(retriedSales))(
-  'INV-12: a sale that was retried %s a revocation does not spend the revoked units when its first copy arrives',
+  'INV-12: a sale that was retried %s a revocation does not spend the revoked units when its first attempt arrives',
   (_order, steps) => {
     const policy = boundedCounter({ min: 0 });
     const fields = new Map([[counterField, { policy }]]);
@@ -130,7 +130,7 @@ test.each(Object.entries(retriedSales))(
       fields,
     };
     const { events } = playCounterSteps(type, steps);
-    expect(hasCopies(events)).toBe(true);
+    expect(hasDuplicates(events)).toBe(true);
     const { state } = events.reduce(receive, emptyReplica(type));
     expect(policy.value(state.fields.get(counterField) as Escrow)).toEqual({ value: 8, escrow: { us: 8 } });
   },

@@ -58,7 +58,7 @@ const internalOperations: ReadonlySet<string> = new Set([
  * asking others, and transfers escrow by events.
  *
  * - A retried command may turn out to be a duplicate. The escrow it created then disappears, so such escrow is not used
- *   before the event is stable, when all copies are known (PROTOCOL §5).
+ *   before the event is stable, when all attempts are known (PROTOCOL §5).
  * - A delete of the entity resets the counter. It can be used again once the delete is stable (§11).
  *
  * Source: Balegas et al., "Extending Eventually Consistent Cloud Databases for Enforcing Numeric Invariants", 2015,

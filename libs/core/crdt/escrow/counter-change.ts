@@ -49,7 +49,7 @@ export type RevocationAction =
 export interface BoundedCounterChange {
   readonly action: CounterAction;
   /**
-   * True if the event is not from the origin region of its command, so that another copy may be canonical. Escrow that the
+   * True if the event is not from the origin region of its command, so that another attempt may be canonical. Escrow that the
    * change creates cannot be used before the event is stable.
    */
   readonly mayBeDuplicate: boolean;

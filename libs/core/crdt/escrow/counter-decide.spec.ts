@@ -37,7 +37,7 @@ class SequentialCounter {
     if (typeof change === 'string') return change;
     const dot = { actor, seq: this.#seq };
     const time = { wallMillis: 1, counter: 0, actor };
-    const known = { covers: () => true, everyCopyCovers: () => true, observes: () => true };
+    const known = { covers: () => true, everyAttemptCovers: () => true, observes: () => true };
     const after = this.#policy.apply(this.#escrow, {
       change,
       dot,

@@ -99,8 +99,8 @@ function decideMove(context: Context, operation: Operation, kind: EscrowSide): C
   const by = readAmount(operation, 'by');
   if (typeof by !== 'number') return by;
   const needsEscrow = kind === 'spend' || context.bounds.max !== undefined;
-  const lacking = needsEscrow ? checkBalance(context, kind, by) : undefined;
-  if (lacking) return lacking;
+  const shortage = needsEscrow ? checkBalance(context, kind, by) : undefined;
+  if (shortage) return shortage;
   if (kind === 'increment' && leavesRange(context, by)) {
     return outOfRange('/by', 'The value would leave ±(2^53−1).');
   }
@@ -260,9 +260,9 @@ function checkBalance(context: Context, side: EscrowSide, by: number): Rejection
   const availableEverywhere = toSafeNumber([...balances.values()].reduce(addExactly, 0));
   return {
     kind: 'rejected',
-    code: 'insufficient_rights',
+    code: 'insufficient_escrow',
     path: '/by',
-    members: { availableHere: usable, availableEverywhere, regions: others.map(([region]) => region) },
+    properties: { availableHere: usable, availableEverywhere, regions: others.map(([region]) => region) },
     detail:
       `The operation needs escrow to ${side} ${by}; this region can use ${usable}` +
       `${unstable > 0 ? ` and waits for ${unstable} to become stable` : ''}. ` +
@@ -328,7 +328,7 @@ function decideProposal(
 
 /**
  * Rejects the steps of an operator's revocation while an event of the holder can still arrive. That event could be the
- * canonical copy of a sale that another region has acknowledged, and the revocation would discard the sale (INV-9).
+ * canonical attempt of a sale that another region has acknowledged, and the revocation would discard the sale (INV-9).
  */
 function checkRemoval(
   cluster: ClusterView,

@@ -50,7 +50,7 @@ export interface Reservation {
   readonly by: number;
   /** Expiry by the wall clock of the reserving region, in milliseconds since 1970. */
   readonly untilMillis: number;
-  /** True if another copy of the command may be canonical. The reservation cannot be settled before the event is stable. */
+  /** True if another attempt of the command may be canonical. The reservation cannot be settled before the event is stable. */
   readonly mayBeDuplicate: boolean;
 }
 

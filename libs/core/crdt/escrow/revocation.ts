@@ -151,10 +151,10 @@ export function decodeRevocations(json: Json): Revocations {
 type Change = StampedChange<BoundedCounterChange>;
 
 /**
- * Of a retried command only the canonical copy is compared with a revocation. That copy spends the holder's escrow, whatever
- * the other copies have seen, and whichever of them the successor has seen.
+ * Of a retried command only the canonical attempt is compared with a revocation. That attempt spends the holder's escrow, whatever
+ * the other attempts have seen, and whichever of them the successor has seen.
  */
-type CanonicalCopy = Pick<Change['event'], 'dot' | 'context'>;
+type CanonicalAttempt = Pick<Change['event'], 'dot' | 'context'>;
 
 interface Revocation {
   readonly change: Change;
@@ -205,7 +205,7 @@ function effectiveRevocations(revocations: readonly Revocation[]): readonly Revo
 /** True if a new event is discarded by a completed revocation. No revocation in the state can have seen the new event. */
 export function isDiscarded(
   completed: readonly CompletedRevocation[],
-  { dot, context }: CanonicalCopy,
+  { dot, context }: CanonicalAttempt,
 ): boolean {
   return completed.some((one) => sameRegion(one.holder, dot.actor) && !includes(context, one.dot));
 }

@@ -66,7 +66,7 @@ describe('last-writer-wins', () => {
       .thenEverywhere('blue');
   });
 
-  it('keeps a write that was repeated elsewhere, after the write that it replaced there', () => {
+  it('keeps a write that was retried elsewhere, after the write that it replaced there', () => {
     scenario(lastWriterWins())
       .write('us', set('new'), { as: 'retried' })
       .write('eu', set('old'))
@@ -75,7 +75,7 @@ describe('last-writer-wins', () => {
       .thenEverywhere('new');
   });
 
-  it('keeps a write that replaced one copy, and brings nothing back that the other copy had replaced', () => {
+  it('keeps a write that replaced one attempt, and brings nothing back that the other attempt had replaced', () => {
     scenario(lastWriterWins())
       .write('us', set('new'), { as: 'retried' })
       .write('us', set('newer'))
@@ -85,7 +85,7 @@ describe('last-writer-wins', () => {
       .thenEverywhere('newer');
   });
 
-  it('compares a retried write with concurrent ones by the time of its latest copy', () => {
+  it('compares a retried write with concurrent ones by the time of its latest attempt', () => {
     scenario(lastWriterWins())
       .write('eu', set('retried'), { as: 'retried' })
       .write('ap', set('between'))
@@ -106,7 +106,7 @@ describe('last-writer-wins', () => {
       .thenEverywhere('a');
   });
 
-  it('does not restore a replaced write when a change of another key is repeated before it', () => {
+  it('does not restore a replaced write when a change of another key is retried before it', () => {
     const at = (key: string, value: string) => ({ op: 'at', key, then: set(value) });
     scenario(addWinsMap(lastWriterWins()))
       .write('us', at('colour', 'red'), { as: 'red' })
@@ -118,7 +118,7 @@ describe('last-writer-wins', () => {
       .thenEverywhere({ colour: 'blue', size: 'small' });
   });
 
-  it('rejects unknown operations, wrong arguments, and values that violate the schema', () => {
+  it('rejects unknown operations, wrong arguments, and values that violate the value schema', () => {
     scenario(lastWriterWins())
       .write('eu', { op: 'increment', by: 1 })
       .thenRejected('unknown_operation', '/op')
@@ -129,7 +129,7 @@ describe('last-writer-wins', () => {
     scenario(lastWriterWins(shortText)).write('eu', set('too long')).thenRejected('invalid_value', '/value');
   });
 
-  it('stores the output of the schema, and checks only the form of what a peer sends', () => {
+  it('stores the output of the value schema, and checks only the form of what a peer sends', () => {
     const policy = lastWriterWins(shortText);
     scenario(policy).write('eu', set(' a ')).heal().thenEverywhere('a');
     expect(policy.readChange({ value: 'a' })).toEqual({ value: 'a' });
@@ -138,7 +138,7 @@ describe('last-writer-wins', () => {
     expect(policy.readChange('a')).toBeUndefined();
   });
 
-  it('loses its value by a write of null, whatever the schema says', () => {
+  it('loses its value by a write of null, whatever the value schema says', () => {
     scenario(lastWriterWins(shortText))
       .write('eu', set('red'))
       .heal()

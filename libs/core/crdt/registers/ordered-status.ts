@@ -25,7 +25,7 @@ export type OrderedStatus = ActorTotals<string>;
  * Advancing to an earlier status is accepted and has no effect, because another region may concurrently be further. The
  * value before the first change is the first declared status.
  *
- * @param statuses from first to last; at least one, without repetitions
+ * @param statuses from first to last; at least one, without duplicates
  */
 export function orderedStatus(statuses: readonly string[]): MergePolicy<OrderedStatus, StatusChange> {
   const [start] = statuses;

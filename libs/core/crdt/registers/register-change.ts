@@ -3,12 +3,12 @@ import type { Json } from '../../encoding/json.js';
 import type { Decision, Operation, ValueSchema } from '../policy.js';
 import { hasExactly, invalidValue, isStorable, unknownOperation, wrongArguments } from '../validation.js';
 
-/** The change of a register: a write. `null` removes the value; so every schema accepts it. */
+/** The change of a register: a write. `null` removes the value; so every value schema accepts it. */
 export interface RegisterChange {
   readonly value: Json;
 }
 
-/** Decides `set`. The written value is the output of the schema, which may apply defaults or drop properties. */
+/** Decides `set`. The written value is the output of the value schema, which may apply defaults or drop properties. */
 export function decideSet(
   policy: string,
   operation: Operation,
@@ -24,7 +24,7 @@ export function decideSet(
   const checked = schema.check(value);
   if (checked.kind === 'invalid') return invalidValue(`/value${checked.path}`, checked.message);
   if (isStorable(checked.value)) return { kind: 'accepted', change: { value: checked.value } };
-  return invalidValue('/value', 'The declared schema transforms this value into one that cannot be stored.');
+  return invalidValue('/value', 'The value schema transforms this value into one that cannot be stored.');
 }
 
 export function readSet(json: Json): RegisterChange | undefined {

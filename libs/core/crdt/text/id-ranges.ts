@@ -43,7 +43,7 @@ export function unionOfIds(a: IdRanges, b: IdRanges): IdRanges {
   return union;
 }
 
-/** Fast path: usually one range is added that continues the last one, because people type forwards. */
+/** Fast path: usually one range is added that continues the last one, because users type forwards. */
 function unionOfRanges(a: readonly ClockRange[], b: readonly ClockRange[]): readonly ClockRange[] {
   const last = a.at(-1);
   const [added] = b;

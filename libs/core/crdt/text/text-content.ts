@@ -102,7 +102,7 @@ export class TextContent {
   }
 
   /**
-   * What a yjs document with this state vector lacks. As always in yjs, that includes all deletions.
+   * What a yjs document with this state vector is missing. As always in yjs, that includes all deletions.
    *
    * @param stateVector encoded by yjs; no bytes for an empty document
    * @returns `undefined` if the bytes are no state vector

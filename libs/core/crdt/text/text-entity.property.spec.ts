@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { valueByDefinition } from '@atoll/test/properties/entity-definition.js';
 import {
-  hasCopies,
+  hasDuplicates,
   historySteps,
   inRandomOrder,
   playHistory,
@@ -44,7 +44,7 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     fc.assert(
       fc.property(historySteps(typing, weights, 16), fc.nat(), (steps, seed) => {
         const events = playHistory(type, steps);
-        if (hasCopies(events)) retried += 1;
+        if (hasDuplicates(events)) retried += 1;
         const random = randomBelow(seed);
         let replica = emptyReplica(type);
         for (const event of inRandomOrder(events, seed)) {

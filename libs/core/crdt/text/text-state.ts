@@ -46,7 +46,7 @@ export interface TextState {
   readonly contributions: ActorTotals<IdRanges>;
   readonly content: TextContent;
   /** Characters that exist several times because their command was retried. Usually empty. */
-  readonly copied: readonly CopiedCharacters[];
+  readonly retried: readonly RetriedCharacters[];
   /**
    * True after two changes had different items with the same id, or a change had a misplaced item. yjs does not converge on
    * such items. The text is then computed again from the log for every change, in the same order everywhere.
@@ -55,13 +55,13 @@ export interface TextState {
 }
 
 /**
- * The characters that one change of a retried command inserted, once for each copy, in order of time. The text shows those
- * of the last copy. The others are deleted, but keep their position, because later items may refer to them.
+ * The characters that one change of a retried command inserted, once for each attempt, in order of time. The text shows those
+ * of the last attempt. The others are deleted, but keep their position, because later items may refer to them.
  */
-type CopiedCharacters = readonly CopiedRun[];
+type RetriedCharacters = readonly AttemptRun[];
 
-interface CopiedRun {
-  /** The copy that inserted the run. */
+interface AttemptRun {
+  /** The attempt that inserted the run. */
   readonly dot: Dot;
   readonly client: number;
   readonly clocks: ClockRange;
@@ -70,7 +70,7 @@ interface CopiedRun {
 export const emptyText: TextState = {
   contributions: new Map(),
   content: emptyContent,
-  copied: [],
+  retried: [],
   isForked: false,
 };
 
@@ -78,7 +78,7 @@ export const emptyText: TextState = {
 export function applyText(state: TextState, stamped: StampedChange<TextChange>): TextState | NeedsRebuild {
   if (state.isForked || forks(state.content, stamped)) return needsRebuild;
   const after = withChange(state, stamped, noIds);
-  return { ...after, content: withDeleted(after.content, deletedInOtherCopies(state.copied, stamped)) };
+  return { ...after, content: withDeleted(after.content, deletedInOtherAttempts(state.retried, stamped)) };
 }
 
 /**
@@ -87,27 +87,27 @@ export function applyText(state: TextState, stamped: StampedChange<TextChange>):
  */
 export function rebuildText(log: readonly StampedChange<TextChange>[], start = emptyText): TextState {
   const carried = carriedByCanonicals(log);
-  const copied = [...start.copied, ...findCopied(log)].sort(compareCopied);
+  const retried = [...start.retried, ...findRetried(log)].sort(compareRetried);
   // The shared empty content may have cached results, with which a forked text could differ.
   const content = start.content === emptyContent ? new TextContent(emptyUpdate) : start.content;
-  let state: TextState = { ...start, content, copied };
+  let state: TextState = { ...start, content, retried };
   for (const stamped of log) {
     const isForked = state.isForked || forks(state.content, stamped);
     state = withChange({ ...state, isForked }, stamped, carried.get(dotKey(stamped.dot)) ?? noIds);
   }
-  // After all changes, because the other copies of deleted characters may come later in the log.
-  const deleted = log.map((stamped) => deletedInOtherCopies(copied, stamped)).reduce(unionOfIds, noIds);
+  // After all changes, because other attempts that inserted the deleted characters may come later in the log.
+  const deleted = log.map((stamped) => deletedInOtherAttempts(retried, stamped)).reduce(unionOfIds, noIds);
   state = { ...state, content: withDeleted(state.content, deleted) };
   return state.isForked ? reloadText(state) : state;
 }
 
-/** The characters that several copies of a command inserted. */
-function findCopied(log: readonly StampedChange<TextChange>[]): readonly CopiedCharacters[] {
+/** The characters that several attempts of a command inserted. */
+function findRetried(log: readonly StampedChange<TextChange>[]): readonly RetriedCharacters[] {
   const retried = new Set(
     log.filter(({ dot, event }) => !sameDot(dot, event.dot)).map(({ dot }) => dotKey(dot)),
   );
   const counts = new Map<string, number>();
-  const runs = new Map<string, (CopiedRun & { readonly time: HybridTimestamp })[]>();
+  const runs = new Map<string, (AttemptRun & { readonly time: HybridTimestamp })[]>();
   for (const { change, event, dot } of log) {
     if (!retried.has(dotKey(dot))) continue;
     const index = counts.get(dotKey(event.dot)) ?? 0;
@@ -118,24 +118,24 @@ function findCopied(log: readonly StampedChange<TextChange>[]): readonly CopiedC
   }
   return [...runs.values()]
     .filter(haveOwnIds)
-    .map((copies) =>
-      copies
+    .map((attempts) =>
+      attempts
         .sort((a, b) => compareTimes(a.time, b.time))
         .map(({ dot, client, clocks }) => ({ dot, client, clocks })),
     );
 }
 
-/** False for the copies of a yjs client's update: they have the same ids. */
-function haveOwnIds(copies: readonly CopiedRun[]): boolean {
-  return new Set(copies.map(({ client, clocks }) => `${client} ${clocks[0]}`)).size > 1;
+/** False for the attempts of a yjs client's update: they have the same ids. */
+function haveOwnIds(attempts: readonly AttemptRun[]): boolean {
+  return new Set(attempts.map(({ client, clocks }) => `${client} ${clocks[0]}`)).size > 1;
 }
 
-function compareCopied([a]: CopiedCharacters, [b]: CopiedCharacters): number {
+function compareRetried([a]: RetriedCharacters, [b]: RetriedCharacters): number {
   return a && b ? compareDots(a.dot, b.dot) || a.clocks[0] - b.clocks[0] : 0;
 }
 
 /** The run of characters that a splice inserted; `undefined` for other updates. */
-function insertedRun({ carried }: TextUpdate): Pick<CopiedRun, 'client' | 'clocks'> | undefined {
+function insertedRun({ carried }: TextUpdate): Pick<AttemptRun, 'client' | 'clocks'> | undefined {
   const [entry, ...others] = carried;
   if (entry === undefined || others.length > 0) return undefined;
   const [client, [clocks, ...further]] = entry;
@@ -143,23 +143,23 @@ function insertedRun({ carried }: TextUpdate): Pick<CopiedRun, 'client' | 'clock
 }
 
 /**
- * The other copies of the characters that a change deletes. A copy that the client did not see was deleted by the region
+ * The characters that a change deletes, as other attempts inserted them. A run that the client did not see was deleted by the region
  * that hid it, and yjs clients send such deletions back; they delete nothing else.
  */
-function deletedInOtherCopies(
-  copied: readonly CopiedCharacters[],
+function deletedInOtherAttempts(
+  retried: readonly RetriedCharacters[],
   { change: { update }, event, role }: StampedChange<TextChange>,
 ): IdRanges {
-  if (copied.length === 0 || role === 'duplicate' || update.deleted.size === 0) return noIds;
+  if (retried.length === 0 || role === 'duplicate' || update.deleted.size === 0) return noIds;
   const seen = event.observed ?? event.context;
   let deleted = noIds;
-  for (const copies of copied) {
-    const shown = copies.findLast(({ dot }) => includes(seen, dot));
+  for (const attempts of retried) {
+    const shown = attempts.findLast(({ dot }) => includes(seen, dot));
     if (shown === undefined) continue;
     for (const [from, to] of update.deleted.get(shown.client) ?? []) {
       const [first, end] = [Math.max(from, shown.clocks[0]), Math.min(to, shown.clocks[1])];
       if (first >= end) continue;
-      const others = copies.map(({ client, clocks: [start] }): IdRange => {
+      const others = attempts.map(({ client, clocks: [start] }): IdRange => {
         const shift = start - shown.clocks[0];
         return { client, clocks: [first + shift, end + shift] };
       });
@@ -185,7 +185,7 @@ function appliedBytes(update: TextUpdate, role: StampedChange<TextChange>['role'
 }
 
 /**
- * The items of canonical changes that also have duplicates, by the dot of the command. The copies of a yjs client's update
+ * The items of canonical changes that also have duplicates, by the dot of the command. The attempts of a yjs client's update
  * carry the same items.
  */
 function carriedByCanonicals(log: readonly StampedChange<TextChange>[]): ReadonlyMap<string, IdRanges> {
@@ -248,33 +248,33 @@ export function removeFromText(state: TextState, isRemoved: (dot: Dot) => boolea
   return { ...state, contributions, content: withDeleted(state.content, removedItems) };
 }
 
-export function encodeText({ contributions, content, copied, isForked }: TextState): Json {
+export function encodeText({ contributions, content, retried, isForked }: TextState): Json {
   // Sorted keys make `canonicalText` faster.
   return {
     content: encodeBase64(content.bytes),
     contributions: encodeTotals(contributions, encodeIds),
-    ...(copied.length > 0 && { copied: copied.map(encodeCopies) }),
     ...(isForked && { isForked }),
+    ...(retried.length > 0 && { retried: retried.map(encodeAttempts) }),
   };
 }
 
 export function decodeText(json: Json): TextState {
-  const { contributions, content, copied, isForked } = storedObject(json);
+  const { contributions, content, retried, isForked } = storedObject(json);
   const bytes = decodeBase64(storedString(content));
   assert(bytes !== undefined, 'expected base64 in a stored text');
   return {
     contributions: decodeTotals(contributions as Json, decodeIds),
     content: new TextContent(bytes),
-    copied: copied === undefined ? [] : storedArray(copied).map(decodeCopies),
+    retried: retried === undefined ? [] : storedArray(retried).map(decodeAttempts),
     isForked: isForked === true,
   };
 }
 
-function encodeCopies(copies: CopiedCharacters): Json {
-  return copies.map(({ dot, client, clocks }) => [encodeDot(dot), client, ...clocks]);
+function encodeAttempts(attempts: RetriedCharacters): Json {
+  return attempts.map(({ dot, client, clocks }) => [encodeDot(dot), client, ...clocks]);
 }
 
-function decodeCopies(json: Json): CopiedCharacters {
+function decodeAttempts(json: Json): RetriedCharacters {
   return storedArray(json).map((entry) => {
     const [dot, client, from, to] = storedArray(entry);
     return {

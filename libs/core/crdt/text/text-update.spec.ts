@@ -189,16 +189,18 @@ describe('id ranges', () => {
       }),
       { maxLength: 8 },
     );
-    const members = (ids: ReturnType<typeof idsFrom>): readonly string[] =>
+    const elements = (ids: ReturnType<typeof idsFrom>): readonly string[] =>
       [...ids].flatMap(([client, list]) =>
         list.flatMap(([from, to]) => Array.from({ length: to - from }, (_, at) => `${client}:${from + at}`)),
       );
     fc.assert(
       fc.property(ranges, ranges, (some, less) => {
         const [a, b] = [idsFrom(some), idsFrom(less)];
-        const gone = new Set(members(b));
-        expect(new Set(members(withoutIds(a, b)))).toEqual(new Set(members(a).filter((id) => !gone.has(id))));
-        expect(new Set(members(a)).size).toBe(members(a).length);
+        const gone = new Set(elements(b));
+        expect(new Set(elements(withoutIds(a, b)))).toEqual(
+          new Set(elements(a).filter((id) => !gone.has(id))),
+        );
+        expect(new Set(elements(a)).size).toBe(elements(a).length);
         expect(encodeIds(unionOfIds(a, b))).toEqual(encodeIds(idsFrom([...some, ...less])));
       }),
       { numRuns: 1000 },

@@ -8,7 +8,7 @@ import {
   type DefinedCommand,
 } from '@atoll/test/properties/entity-definition.js';
 import {
-  hasCopies,
+  hasDuplicates,
   historySteps,
   inRandomOrder,
   playHistory,
@@ -34,7 +34,7 @@ const rules: readonly DeleteRule[] = ['update-wins', 'delete-wins'];
 /** One change of a text by one event. */
 interface Edit {
   readonly act: DefinedCommand;
-  readonly copy: Event;
+  readonly attempt: Event;
   readonly change: TextChange;
 }
 
@@ -42,9 +42,9 @@ interface Edit {
  * The value of a text by definition, over a whole set of events.
  *
  * - Every item exists, also those of duplicates and of deleted or ignored changes.
- * - Of the copies of a command, the latest one counts.
+ * - Of the attempts of a command, the latest one counts.
  * - An item is deleted if a counting change deleted it, or if the change that inserted it is removed or a duplicate.
- * - The characters that the copies of a splice inserted are the same ones: a change that deletes those it was shown deletes all.
+ * - The characters that the attempts of a splice inserted are the same ones: a change that deletes those it was shown deletes all.
  */
 function textByDefinition(rule: DeleteRule, events: readonly Event[]): string {
   const acts = commandsByDefinition(events);
@@ -53,7 +53,7 @@ function textByDefinition(rule: DeleteRule, events: readonly Event[]): string {
     rule === 'update-wins'
       ? deletes.some((one) => cameAfter(one, act))
       : deletes.some((one) => !cameAfter(act, one));
-  const edits = acts.flatMap((act) => act.copies.flatMap((copy) => editsOf(act, copy)));
+  const edits = acts.flatMap((act) => act.attempts.flatMap((attempt) => editsOf(act, attempt)));
   const doc = new Doc();
   for (const { change } of edits) applyUpdate(doc, withoutDeletions(change.update));
   let deleted: IdRanges = noIds;
@@ -75,8 +75,8 @@ function textByDefinition(rule: DeleteRule, events: readonly Event[]): string {
   return doc.getText('text').toString();
 }
 
-function counts({ act, copy }: Edit): boolean {
-  return act.latest === copy;
+function counts({ act, attempt }: Edit): boolean {
+  return act.latest === attempt;
 }
 
 /** The ids of the characters that an edit inserted, in order. */
@@ -90,24 +90,28 @@ function includesId(ids: IdRanges, { client, clock }: ItemId): boolean {
   return (ids.get(client) ?? []).some(([from, to]) => from <= clock && clock < to);
 }
 
-/** All copies of the characters that an edit deletes. Of each command, its client was shown the latest copy that it had seen. */
+/** The characters that an edit deletes, in all attempts that inserted them. Of each command, its client was shown the latest attempt that it had seen. */
 function deletedBy(edit: Edit, edits: readonly Edit[]): IdRanges {
   const { deleted } = edit.change.update;
-  const seen = edit.copy.observed ?? edit.copy.context;
-  const copies = [...Map.groupBy(edits, ({ act }) => act).values()].flatMap((ofAct) => {
+  const seen = edit.attempt.observed ?? edit.attempt.context;
+  const attempts = [...Map.groupBy(edits, ({ act }) => act).values()].flatMap((ofAct) => {
     const [shown] = ofAct
-      .filter(({ copy }) => includes(seen, copy.dot))
-      .sort((a, b) => compareTimes(b.copy.time, a.copy.time));
+      .filter(({ attempt }) => includes(seen, attempt.dot))
+      .sort((a, b) => compareTimes(b.attempt.time, a.attempt.time));
     return (shown ? insertedBy(shown) : []).flatMap((id, at) =>
       includesId(deleted, id) ? ofAct.map((other) => insertedBy(other)[at] as ItemId) : [],
     );
   });
-  const ranges = copies.map(({ client, clock }): IdRange => ({ client, clocks: [clock, clock + 1] }));
+  const ranges = attempts.map(({ client, clock }): IdRange => ({ client, clocks: [clock, clock + 1] }));
   return unionOfIds(deleted, idsFrom(ranges));
 }
 
-function editsOf(act: DefinedCommand, copy: Event): readonly Edit[] {
-  return copy.changes.map(({ change }) => ({ act, copy, change: text().readChange(change) as TextChange }));
+function editsOf(act: DefinedCommand, attempt: Event): readonly Edit[] {
+  return attempt.changes.map(({ change }) => ({
+    act,
+    attempt,
+    change: text().readChange(change) as TextChange,
+  }));
 }
 
 test('INV-4: an edit within a surrogate pair does not fork the document, in any order of arrival', () => {
@@ -140,7 +144,7 @@ test('INV-4: an edit within a surrogate pair does not fork the document, in any 
 
 for (const rule of rules) {
   test(`${rule}: concurrent, retried, resent and deleted edits have the value of the definition`, () => {
-    const met = { copies: 0, beginnings: 0, deletes: 0 };
+    const met = { attempts: 0, beginnings: 0, deletes: 0 };
     fc.assert(
       fc.property(textSteps({ delete: 1, retry: 3 }), fc.nat(), (steps, seed) => {
         const { scenario, events } = playTextSteps(rule, steps);
@@ -158,13 +162,15 @@ for (const rule of rules) {
         expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
         expect(entityValue(type, restart(replica).state)).toEqual(shown);
         for (const region of ['eu', 'us', 'ap'] as const) expect(scenario.valueAt(region)).toEqual(shown?.it);
-        if (hasCopies(events)) met.copies += 1;
+        if (hasDuplicates(events)) met.attempts += 1;
         if (events.some(({ kind }) => kind === 'delete')) met.deletes += 1;
         if (events.filter(({ context }) => context.size === 0).length > 1) met.beginnings += 1;
       }),
       { numRuns: runs },
     );
-    expect(Math.min(met.copies, met.beginnings, met.deletes), JSON.stringify(met)).toBeGreaterThan(runs / 10);
+    expect(Math.min(met.attempts, met.beginnings, met.deletes), JSON.stringify(met)).toBeGreaterThan(
+      runs / 10,
+    );
   });
 }
 

@@ -51,7 +51,12 @@ function write(
   const change = policy.readChange(policy.writeChange(decided.change));
   if (change === undefined) throw new Error('a change that was written can be read');
   const all = (): boolean => true;
-  const knowledge = { covers: all, everyCopyCovers: all, observes: all, canonicalDotOf: (same: Dot) => same };
+  const knowledge = {
+    covers: all,
+    everyAttemptCovers: all,
+    observes: all,
+    canonicalDotOf: (same: Dot) => same,
+  };
   const event = { dot, time, context: new Map() };
   const stamped = { change, dot, time, event, ...knowledge };
   const next = policy.apply(state, { ...stamped, isEffective: true, role: 'canonical' });
@@ -113,7 +118,7 @@ describe('text', () => {
       .thenEverywhere('a-+b');
   });
 
-  it('deletes what the latest copy of a retried command deleted', () => {
+  it('deletes what the latest attempt of a retried command deleted', () => {
     scenario(text())
       .write('eu', splice(0, 0, 'ab'))
       .heal()
@@ -124,7 +129,7 @@ describe('text', () => {
       .thenEverywhere('xb');
   });
 
-  it('deletes all copies of a character that was inserted by a retried command, also in other texts', () => {
+  it('deletes a character in all attempts of the retried command that inserted it, also in other texts', () => {
     scenario(text())
       .write('eu', splice(0, 0, 'ab'))
       .heal()
@@ -137,7 +142,7 @@ describe('text', () => {
       .thenEverywhere('NoHellow: ab');
   });
 
-  it('shows a retried insertion where its latest copy is, without what was deleted in the other copy', () => {
+  it('shows a retried insertion where its latest attempt is, without what was deleted in the other attempt', () => {
     scenario(text())
       .write('eu', splice(0, 0, 'ab'))
       .heal()
@@ -148,7 +153,7 @@ describe('text', () => {
       .thenEverywhere('abxz');
   });
 
-  it('ignores that a yjs client sends the deletion of a hidden copy back', () => {
+  it('ignores that a yjs client sends the deletion of a hidden duplicate back', () => {
     const regions = scenario(text())
       .write('eu', splice(0, 0, 'ab'))
       .heal()
@@ -169,7 +174,7 @@ describe('text', () => {
       .thenEverywhere('abc');
   });
 
-  it('keeps characters deleted when a copy of their command arrives late, also if each region began the text itself', () => {
+  it('keeps characters deleted when an attempt of their command arrives late, also if each region began the text itself', () => {
     const [first, second] = [{ as: 'first' }, { as: 'second' }];
     const regions = scenario(text())
       .write('us', splice(0, 0, 'tea'), first)
@@ -456,7 +461,7 @@ function countOf(value: number): readonly number[] {
 describe('a splice that is based on an earlier version', () => {
   const at = (key: string, then: Operation): Operation => ({ op: 'at', key, then });
 
-  it('is refused after a change that only deleted characters', () => {
+  it('is rejected after a change that only deleted characters', () => {
     const story = scenario(text()).write('eu', splice(0, 0, 'no tea'));
     const observed = story.versionAt('eu');
     story
@@ -466,7 +471,7 @@ describe('a splice that is based on an earlier version', () => {
     story.write('eu', splice(3, 0, 'green '), { observed }).thenRejected('precondition_failed', '/index');
   });
 
-  it('is refused after a delete of the entity that left a concurrent part of the text', () => {
+  it('is rejected after a delete of the entity that left a concurrent part of the text', () => {
     const story = scenario(text())
       .write('eu', splice(0, 0, 'one '))
       .send('eu', 'us')
@@ -476,7 +481,7 @@ describe('a splice that is based on an earlier version', () => {
     story.write('us', splice(4, 3, '2'), { observed }).thenRejected('precondition_failed', '/index');
   });
 
-  it('is refused after the removal of its map key that left a concurrent part of the text', () => {
+  it('is rejected after the removal of its map key that left a concurrent part of the text', () => {
     const story = scenario(addWinsMap(text()))
       .write('eu', at('a', splice(0, 0, 'one ')))
       .heal();
@@ -487,7 +492,7 @@ describe('a splice that is based on an earlier version', () => {
       .thenRejected('precondition_failed', '/then/index');
   });
 
-  it('is refused after a later copy of a command has moved its characters', () => {
+  it('is rejected after a later attempt of a command has moved its characters', () => {
     const story = scenario(text())
       .write('eu', splice(0, 0, 'cd'))
       .heal();

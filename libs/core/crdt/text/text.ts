@@ -29,7 +29,7 @@ import { readTextUpdate, textRoot, updateBytesMax } from './text-update.js';
  * A plain text for concurrent editing: a yjs document with the root `getText('text')`.
  *
  * Clients without yjs send `splice`, which the region turns into a yjs update with a client id of its own. Its index means
- * another place in a changed text, so it is refused if the text has changed since the observed version. Clients with a
+ * another place in a changed text, so it is rejected if the text has changed since the observed version. Clients with a
  * yjs document send `update` (version 1, base64). The event always carries the update, so all regions apply the same items.
  *
  * A field has one document for ever. So two regions that write the first characters at the same time keep both, one after

@@ -1,0 +1,101 @@
+import { Command, Option } from 'commander';
+import { addBuildCommand } from './commands/build.js';
+import { addConflictCommands } from './commands/conflicts.js';
+import { addConsoleCommand } from './commands/console.js';
+import { addDevCommands } from './commands/dev.js';
+import { addDrillCommands } from './commands/drill.js';
+import { addEntityCommands } from './commands/entities.js';
+import { addEscrowCommands } from './commands/escrow.js';
+import { addHandoverCommand } from './commands/handover.js';
+import type { Invocation } from './commands/invocation.js';
+import { addLinkCommands } from './commands/link.js';
+import { addQueryCommand } from './commands/query.js';
+import { addRegionCommands } from './commands/region.js';
+import { addStatusCommand } from './commands/status.js';
+import { addTraceCommand } from './commands/trace.js';
+import { addTypeCommands } from './commands/type.js';
+import { addWaitCommand } from './commands/wait.js';
+import { addWatchCommand } from './commands/watch.js';
+import { addEraseCommand } from './erasure/erase-command.js';
+import { addInitCommand } from './init/init-command.js';
+import { exitCodeOf } from './terminal/exit.js';
+import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
+import { addTransferCommands } from './transfer/transfer-commands.js';
+import { addVerifyCommand } from './verify/verify-command.js';
+
+/** What a CLI that extends this one can change. */
+export interface CliOptions {
+  /** How users start the CLI. For usage lines and hints. Default: `npx --no -- atoll`. */
+  readonly name?: string;
+  /** Path of the schema for `dev` and `doctor` without `--config`. Default: atoll.config.ts in the working directory. */
+  readonly defaultSchema?: string;
+  /** Adds further commands. */
+  readonly addCommands?: (cli: Command, invocation: Invocation) => void;
+}
+
+export interface CliContext {
+  readonly streams: Streams;
+  /** The exit code for the signal that this process has received, if any. Errors after a signal are not reported. */
+  readonly signalExitCode: () => number | undefined;
+  /** Called with the exit code when a command has finished. */
+  readonly onExit: (exitCode: number) => void;
+}
+
+/** All commands of `atoll`. For usage errors, `parseAsync` throws commander's own error after printing it. */
+export function buildCli(context: CliContext, options: CliOptions = {}): Command {
+  const { streams, signalExitCode, onExit } = context;
+  const { name: cliName = 'npx --no -- atoll', defaultSchema, addCommands } = options;
+  const cli = new Command(cliName)
+    .description('Start Atoll regions on this machine, and operate deployed ones')
+    .addOption(new Option('--output <form>', 'form of the output').choices(['text', 'json']).default('text'))
+    .configureHelp({ showGlobalOptions: true })
+    .configureOutput({ writeOut: streams.out, writeErr: streams.err })
+    .exitOverride();
+  const invocation: Invocation = {
+    cliName,
+    async run(work) {
+      const output = createOutput(cli.opts<{ output: OutputForm }>().output, streams);
+      try {
+        onExit(await work(output));
+      } catch (error) {
+        const signalled = signalExitCode();
+        if (signalled === undefined) reportError(error, output.form, streams);
+        onExit(signalled ?? exitCodeOf(error));
+      }
+    },
+  };
+  addDevCommands(cli, invocation, defaultSchema);
+  addInitCommand(cli, invocation);
+  addBuildCommand(cli, invocation);
+  addStatusCommand(cli, invocation);
+  addVerifyCommand(cli, invocation);
+  addConsoleCommand(cli, invocation);
+  addEntityCommands(cli, invocation);
+  addTransferCommands(cli, invocation);
+  addEraseCommand(cli, invocation);
+  addQueryCommand(cli, invocation);
+  addConflictCommands(cli, invocation);
+  addHandoverCommand(cli, invocation);
+  addRegionCommands(cli, invocation);
+  addEscrowCommands(cli, invocation);
+  addTypeCommands(cli, invocation);
+  addLinkCommands(cli, invocation);
+  addTraceCommand(cli, invocation);
+  addWatchCommand(cli, invocation);
+  addWaitCommand(cli, invocation);
+  addDrillCommands(cli, invocation);
+  addCommands?.(cli, invocation);
+  return cli;
+}
+
+function reportError(error: unknown, form: OutputForm, streams: Streams): void {
+  const { name, message, stack } = error instanceof Error ? error : new Error(String(error));
+  const code =
+    typeof error === 'object' && error !== null && 'code' in error ? String(error.code) : undefined;
+  // The messages of Atoll's own error classes are written for users. Any other error is a bug: its stack is needed.
+  const isExpected = name !== 'Error' && !name.endsWith('TypeError') && !name.endsWith('RangeError');
+  streams.err(`error: ${isExpected ? message : (stack ?? message)}\n`);
+  if (form === 'json') {
+    streams.out(`${JSON.stringify({ error: { code: code ?? name, message } }, null, 2)}\n`);
+  }
+}

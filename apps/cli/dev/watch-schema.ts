@@ -1,0 +1,97 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { RunningRegions } from '@atoll/devstack/regions/start-regions.js';
+import type { Output } from '../terminal/output.js';
+import { loadSchema, namesOf, type Schema } from './schema.js';
+import { SourceFiles } from './source-files.js';
+
+export interface WatchOptions {
+  readonly path: string;
+  readonly forDebugger: boolean;
+  /** The schema with which the regions have started. */
+  readonly first: { readonly schema: Schema; readonly files: SourceFiles };
+  readonly regions: RunningRegions;
+  /** The directory of `--persist`. */
+  readonly persist: string | undefined;
+  readonly output: Output;
+  /** Called when the regions are ready with a changed schema. */
+  readonly onRestarted: () => void;
+}
+
+const pollMillis = 400;
+/** Editors and formatters save in several steps. */
+const settleMillis = 100;
+
+/**
+ * Restarts the regions whenever the schema changes, until they stop. Never rejects.
+ *
+ * One loop does everything, so restarts cannot overlap. Saves during a restart cause one further restart.
+ */
+export async function watchSchema(options: WatchOptions): Promise<void> {
+  const { path, forDebugger, regions, output } = options;
+  let { schema: inUse, files } = options.first;
+  let reported: string | undefined;
+  output.say(`\nWatching ${path}: a change restarts the regions, and keeps the data.`);
+  while (!regions.stopping.aborted) {
+    await sleep(pollMillis);
+    const isSaved = files.haveChanged();
+    if (!isSaved && !files.hasMissingImport) continue;
+    await sleep(settleMillis);
+    files = new SourceFiles();
+    try {
+      const found = await loadSchema(path, { files, forDebugger });
+      if (found.module !== inUse.module) await replace(inUse, found, options);
+      else if (reported !== undefined) output.say('The schema is again the one that the regions use.');
+      inUse = found;
+      reported = undefined;
+    } catch (error) {
+      const problem = messageOf(error);
+      if (regions.stopping.aborted || (!isSaved && problem === reported)) continue;
+      output.warn(`\nerror: ${problem}\nThe regions keep the earlier schema until you save a correct one.`);
+      reported = problem;
+    }
+  }
+}
+
+async function replace(earlier: Schema, changed: Schema, options: WatchOptions): Promise<void> {
+  const { regions, output } = options;
+  await requireCompatible(changed, options);
+  output.say('\nThe schema has changed. Restarting the regions.');
+  try {
+    await regions.restartWith(changed.module);
+  } catch (error) {
+    await regions.restartWith(earlier.module).catch((again: unknown) => {
+      const advice = 'Start it with the command `region start`.';
+      throw new Error(`with the earlier schema too, ${messageOf(again)}\n${advice}`, { cause: again });
+    });
+    throw error;
+  }
+  options.onRestarted();
+  output.say(`The regions are ready with the changed schema: ${namesOf(changed)}`);
+}
+
+/** Checks all databases first. Otherwise a partitioned region would accept a schema that the others reject. */
+async function requireCompatible({ types }: Schema, { path, regions, persist }: WatchOptions): Promise<void> {
+  // Loaded on demand: a start does not need the driver of Postgres.
+  const { checkTypes } = await import('@atoll/adapters/postgres/declared-types.js');
+  const byName = new Map(types.map((type) => [type.name, type]));
+  const found = await Promise.all(
+    regions.stack.regions.map(({ region, postgresUrl }) =>
+      checkTypes(postgresUrl, byName).catch((cause: unknown) => {
+        throw new Error(`cannot check the schema against Postgres of ${region}: ${messageOf(cause)}`, {
+          cause,
+        });
+      }),
+    ),
+  );
+  const details = [...new Set(found.flat())];
+  if (details.length === 0) return;
+  const remove = persist === undefined ? '' : `, remove ${persist},`;
+  throw new Error(
+    `the schema ${path} cannot read events that the regions store:\n  ${details.join('\n  ')}\n` +
+      `Undo this change. To begin without the data instead, stop atoll dev${remove} and start it again.`,
+  );
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

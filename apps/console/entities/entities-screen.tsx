@@ -1,0 +1,71 @@
+import { useRef } from 'preact/hooks';
+import type { EntityTypeDescription } from '@atoll/api/types.js';
+import { useKeys } from '../keys.js';
+import { go, pathTo } from '../navigation.js';
+import { EntityDetails } from './entity-details.js';
+import { TypeList } from './list/type-list.js';
+
+interface EntitiesScreenProps {
+  readonly types: readonly EntityTypeDescription[];
+  readonly regions: readonly string[];
+  /** From the address; empty: the first type. */
+  readonly type: string;
+  /** Empty: the list. */
+  readonly id: string;
+  /** Whether the access token may write. */
+  readonly canWrite: boolean;
+}
+
+/** Finds an entity, and shows why it has its value and whether it is equal everywhere. */
+export function EntitiesScreen({ types, regions, type, id, canWrite }: EntitiesScreenProps) {
+  const description = types.find(({ name }) => name === type) ?? types[0];
+  const search = useRef<HTMLInputElement>(null);
+  useKeys({ '/': () => search.current?.focus() });
+  if (description === undefined) return <main class="wide">No entity types are declared.</main>;
+  const { name } = description;
+  return (
+    <main class="wide">
+      <form
+        class="search"
+        role="search"
+        onSubmit={(event) => {
+          event.preventDefault();
+          go(pathTo(name, search.current?.value.trim()));
+        }}
+      >
+        <select
+          aria-label="Type"
+          value={name}
+          onChange={({ currentTarget }) => go(pathTo(currentTarget.value))}
+        >
+          {types.map((one) => (
+            <option key={one.name}>{one.name}</option>
+          ))}
+        </select>
+        <input
+          key={`${name}/${id}`}
+          ref={search}
+          type="search"
+          aria-label="Id"
+          aria-keyshortcuts="/"
+          placeholder="id, or its beginning"
+          defaultValue={id}
+        />
+        <button type="submit">Show</button>
+      </form>
+      {type !== '' && type !== name ? (
+        <h1>There is no type {type}</h1>
+      ) : id === '' ? (
+        <TypeList key={name} description={description} regions={regions} />
+      ) : (
+        <EntityDetails
+          key={`${name}/${id}`}
+          description={description}
+          id={id}
+          regions={regions}
+          canWrite={canWrite}
+        />
+      )}
+    </main>
+  );
+}

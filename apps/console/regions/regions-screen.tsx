@@ -1,0 +1,345 @@
+import { useEffect, useMemo } from 'preact/hooks';
+import type { EntityTypeDescription } from '@atoll/api/types.js';
+import {
+  describeProcesses,
+  describeState,
+  eventsNotReceived,
+  isReplicating,
+  isSilent,
+  type HealthProblem,
+  type LinkInfo,
+  type RecentLag,
+} from '@atoll/client/admin';
+import type { ProcessAddresses } from '@atoll/cli/console/console-api.js';
+import { formatAge, formatCount, formatEntities, formatList } from '../format.js';
+import { Scrolling } from '../scrolling.js';
+import { useIsLate } from '../use-is-late.js';
+import { MoveLeaders } from './move-leaders.js';
+import { Runbook } from './runbook.js';
+import { RegionsView } from './regions-view.js';
+
+interface RegionsScreenProps {
+  readonly types: readonly EntityTypeDescription[];
+  readonly regions: readonly string[];
+  readonly processes: readonly ProcessAddresses[];
+  /** The process that runs them. */
+  readonly pid: number;
+  /** Whether the access token may change the cluster. */
+  readonly canOperate: boolean;
+}
+
+/** Whether replication is healthy, and if not, which region or link is the cause. */
+export function RegionsScreen({ types, regions, processes, pid, canOperate }: RegionsScreenProps) {
+  const view = useMemo(() => new RegionsView(regions), []);
+  useEffect(() => () => view.close(), []);
+  const isLate = useIsLate();
+  if (view.awaited.value.length > 0 && !isLate) return <main class="wide" aria-busy="true" />;
+  const problems = view.problems.value;
+  const [worst, ...others] = problems;
+  /** Whether no problem above has the same runbook. */
+  const isNew = (problem: HealthProblem): boolean =>
+    problems.find(({ runbook }) => runbook === problem.runbook) === problem;
+  const { headline, lead } = summarise(view);
+  const hasStrong =
+    types.some(({ consistency }) => consistency === 'strong') ||
+    [...view.answers.value.values()].some(({ shards }) => shards?.hasElected);
+  return (
+    <main class="wide">
+      <header class="title">
+        <div role="status">
+          <h1>{headline}</h1>
+          <p class="lead">{lead}</p>
+        </div>
+        <time class="note">{new Date(view.atMillis.value).toISOString().slice(11, 19)} UTC</time>
+      </header>
+      {worst !== undefined && <Runbook key={worst.runbook} name={worst.runbook} />}
+      {others.length > 0 && (
+        <ul class="problems">
+          {others.map((problem) => (
+            <li key={problem.text}>
+              {problem.text}
+              {problem.detail !== undefined && <p class="note">{problem.detail}</p>}
+              {isNew(problem) && <Runbook name={problem.runbook} />}
+            </li>
+          ))}
+        </ul>
+      )}
+      <h2>How long do changes take?</h2>
+      <p class="note">99 % of the newest changes took at most this long. The line shows 15 minutes</p>
+      <Links view={view} />
+      <h2>Regions</h2>
+      {hasStrong && canOperate && regions.length > 1 && <MoveLeaders regions={regions} />}
+      <Regions view={view} hasStrong={hasStrong} />
+      <h2>Are the regions equal?</h2>
+      <LastRun view={view} />
+      {processes.length > 0 && (
+        <>
+          <h2>Addresses</h2>
+          <p class="note">
+            Process {pid} runs everything on this screen. <code>atoll dev stop</code> ends it.
+          </p>
+          <Addresses processes={processes} />
+        </>
+      )}
+    </main>
+  );
+}
+
+/** The verification that has ended last, in any region. */
+function LastRun({ view }: { readonly view: RegionsView }) {
+  const runs = [...view.answers.value].flatMap(([region, { verification }]) =>
+    verification?.last ? [{ region, ...verification.last }] : [],
+  );
+  const [last] = runs.sort((a, b) => b.endedAt.localeCompare(a.endedAt));
+  if (last === undefined)
+    return (
+      <p class="note">
+        No verification has ended yet. <code>atoll verify</code> makes one.
+      </p>
+    );
+  const { region, endedAt, deep, complete, entities, findings } = last;
+  const outcome =
+    findings > 0 ? `Different: ${formatCount(findings)} wrong` : complete ? 'Equal' : 'Incomplete';
+  return (
+    <>
+      <p>
+        {outcome}. {region} has {deep ? 'replayed' : 'compared'} {formatEntities(entities)},{' '}
+        {formatAge(view.atMillis.value - Date.parse(endedAt))} ago.
+      </p>
+      {findings > 0 && <Runbook name="atoll-regions-differ" />}
+    </>
+  );
+}
+
+/** The worst problem, or that there is none. */
+function summarise({ regions, failures, problems, awaited, removed }: RegionsView): {
+  readonly headline: string;
+  readonly lead: string;
+} {
+  const [worst] = problems.value;
+  if (worst !== undefined) {
+    const goesOn = worst.isContact && failures.value.size < regions.length;
+    const cause = worst.detail === undefined ? '' : ` The cause: ${worst.detail}`;
+    const lead = goesOn
+      ? `The others go on. What is missing arrives when the contact returns.${cause}`
+      : worst.detail;
+    return { headline: worst.text, lead: lead ?? '' };
+  }
+  if (awaited.value.length > 0)
+    return { headline: `No answer yet from ${formatList(awaited.value)}`, lead: '' };
+  if (removed.value.length > 0) {
+    const lead = `An operator has removed ${formatList(removed.value)}. The others are in contact with each other.`;
+    return { headline: 'All remaining regions are healthy', lead };
+  }
+  return {
+    headline: 'All regions are healthy',
+    lead: 'Each region answers, and is in contact with all others.',
+  };
+}
+
+/** Rows are where changes arrive, columns where they come from. */
+function Links({ view }: { readonly view: RegionsView }) {
+  const { answers, failures, removed } = view;
+  const regions = view.regions.filter((region) => !removed.value.includes(region));
+  const placeOf = (region: string): number => view.regions.indexOf(region);
+  const statusOf = (region: string) => (failures.value.has(region) ? undefined : answers.value.get(region));
+  return (
+    <Scrolling name="Links between regions">
+      <table class="matrix">
+        <thead>
+          <tr>
+            <th>Changes arrive</th>
+            {regions.map((region) => (
+              <th key={region}>
+                from <span class={`region region-${placeOf(region)}`}>{region}</span>
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {regions.map((region) => (
+            <tr key={region}>
+              <th scope="row">
+                in <span class={`region region-${placeOf(region)}`}>{region}</span>
+              </th>
+              {regions.map((from) => {
+                if (from === region) return <td key={from} class="own" aria-label="the region itself" />;
+                const status = statusOf(region);
+                const link = status?.links.find((one) => one.region === from);
+                const lag = status?.lags.find((one) => one.from === from);
+                const [sent, stored] = [statusOf(from)?.shards?.all, status?.shards?.all];
+                // The two answers are of different moments, so they cannot show that nothing waits.
+                const compared = sent && stored && eventsNotReceived(from, { from: sent, to: stored });
+                const behind = link?.behindHere ?? (compared || undefined);
+                return <LinkCell key={from} link={link} behind={behind} lag={lag} place={placeOf(from)} />;
+              })}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Scrolling>
+  );
+}
+
+interface LinkCellProps {
+  readonly link: LinkInfo | undefined;
+  /** Events that have not arrived; `undefined` if unknown. */
+  readonly behind: number | undefined;
+  readonly lag: RecentLag | undefined;
+  /** Of the region that the changes come from. */
+  readonly place: number;
+}
+
+function LinkCell({ link, behind, lag, place }: LinkCellProps) {
+  if (link === undefined) return <td class="old">unknown</td>;
+  const { behindHere, lastHeartbeatMillisAgo: ago } = link;
+  const events = behind && `${formatCount(behind)} ${behind === 1 ? 'event' : 'events'}`;
+  if (isSilent(link)) {
+    const silence = ago === null ? 'Never in contact' : `No contact for ${formatAge(ago)}`;
+    return <td class="bad">{events ? `${silence}, ${events} missing` : silence}</td>;
+  }
+  if (behindHere === null)
+    return events ? <td class="bad">{events} missing</td> : <td class="old">unknown</td>;
+  return (
+    <td class={isSlow(lag) ? 'late' : ''}>
+      {lag !== undefined && <Delays lag={lag} place={place} />}
+      <span class={events ? 'late' : ''}>{events ? `${events} on the way` : 'Nothing waits'}</span>
+    </td>
+  );
+}
+
+/** Delays up to this are drawn as low, so that the noise of a fast link looks quiet. */
+const quietMillis = 500;
+/** A link between continents stays below this, also under load. */
+const slowMillis = 1_000;
+
+const newestOf = (lag: RecentLag | undefined): number | undefined =>
+  lag?.history.findLast((one) => one !== null);
+const isSlow = (lag: RecentLag | undefined): boolean => (newestOf(lag) ?? 0) > slowMillis;
+
+/** How long 99 % of the newest changes took, and a line for the last 15 minutes. */
+function Delays({ lag, place }: Pick<LinkCellProps, 'place'> & { readonly lag: RecentLag }) {
+  const { history } = lag;
+  const newest = newestOf(lag);
+  if (newest === undefined) return null;
+  const highest = Math.max(quietMillis, ...history.map((one) => one ?? 0));
+  const points = history.flatMap((one, index) =>
+    one === null ? [] : [`${index},${(19 - (one / highest) * 18).toFixed(1)}`],
+  );
+  return (
+    <span class="delays">
+      <b>
+        {formatAge(newest)}
+        {isSlow(lag) && ', slow'}
+      </b>
+      {points.length > 1 && (
+        <svg
+          class={`region-${place}`}
+          viewBox={`0 0 ${history.length} 20`}
+          preserveAspectRatio="none"
+          aria-hidden="true"
+        >
+          <polyline points={points.join(' ')} />
+        </svg>
+      )}
+    </span>
+  );
+}
+
+const strongColumn = 'Leads strong shards';
+const allColumns = ['State', strongColumn, 'Processes', 'Clock', 'Events that wait', 'In quarantine'];
+
+function Regions({ view, hasStrong }: { readonly view: RegionsView; readonly hasStrong: boolean }) {
+  const isShown = (_: unknown, column: number): boolean => hasStrong || allColumns[column] !== strongColumn;
+  const columns = allColumns.filter(isShown);
+  return (
+    <Scrolling name="State of the regions">
+      <table class="stacked">
+        <thead>
+          <tr>
+            <th>Region</th>
+            {columns.map((name) => (
+              <th key={name}>{name}</th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {view.regions.map((region, index) => (
+            <tr key={region} class={view.failures.value.has(region) ? 'old' : ''}>
+              <th scope="row" class={`region region-${index}`}>
+                {region}
+              </th>
+              {cellsOf(view, region)
+                .filter(isShown)
+                .map(([text, isBad], column, { length }) => (
+                  <td
+                    key={columns[column]}
+                    data-label={columns[column]}
+                    class={isBad ? 'bad' : ''}
+                    colSpan={length === 1 ? columns.length : 1}
+                  >
+                    {text}
+                  </td>
+                ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Scrolling>
+  );
+}
+
+type Cell = readonly [text: string, isBad: boolean];
+
+/** A cell for each of `allColumns`, or only the state if nothing else is known. */
+function cellsOf({ answers, failures, removed, atMillis }: RegionsView, region: string): readonly Cell[] {
+  if (removed.value.includes(region)) return [['removed', false]];
+  const failure = failures.value.get(region);
+  const status = answers.value.get(region);
+  if (status === undefined) return [[failure?.reason ?? 'no answer yet', failure !== undefined]];
+  const { topology, shards } = status;
+  // Its last numbers would look like the present ones.
+  if (failure !== undefined)
+    return [[`no answer for ${formatAge(atMillis.value - failure.sinceMillis)}`, true]];
+  const { isolated, clock, processes, pending, quarantined } = topology;
+  const state = topology.ready && isolated ? 'cannot reach its Kafka' : describeState(topology);
+  const count = (events: number | null): string => (events === null ? 'unknown' : formatCount(events));
+  return [
+    [state, state !== 'ready'],
+    [shards?.led === undefined ? 'unknown' : `${shards.led} of ${topology.shards}`, false],
+    [describeProcesses(processes) ?? 'unknown', processes?.some((one) => one.state !== 'running') === true],
+    [!clock.isTrusted ? 'wrong' : isReplicating(topology) ? 'agrees' : 'unknown', !clock.isTrusted],
+    [count(pending), false],
+    [count(quarantined), Boolean(quarantined)],
+  ];
+}
+
+function Addresses({ processes }: { readonly processes: readonly ProcessAddresses[] }) {
+  return (
+    <Scrolling name="Addresses">
+      <table>
+        <thead>
+          <tr>
+            {['Process', 'HTTP', '', 'gRPC', 'Postgres', 'Kafka'].map((name) => (
+              <th key={name}>{name || <span class="hidden">Screens</span>}</th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {processes.map(({ name, httpUrl, grpcAddress, postgres, kafka }) => (
+            <tr key={name}>
+              <th scope="row">{name}</th>
+              <td>{httpUrl}</td>
+              <td>
+                <a href={`${httpUrl}/docs`}>API</a> <a href={`${httpUrl}/metrics`}>Metrics</a>
+              </td>
+              <td>{grpcAddress}</td>
+              <td>{postgres}</td>
+              <td>{kafka}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Scrolling>
+  );
+}

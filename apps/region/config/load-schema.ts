@@ -1,0 +1,34 @@
+import { resolve } from 'node:path';
+import { SchemaError, type Atoll } from '@atoll/schema';
+import { checkCustomPolicies, isAtoll } from '@atoll/schema/internal';
+import { importSchema } from './import-schema.js';
+import { SettingsError } from './settings.js';
+
+/**
+ * Loads the module that declares the entity types, and checks the laws of custom merge policies.
+ *
+ * @throws SettingsError
+ */
+export async function loadSchema(path: string): Promise<Atoll> {
+  const module = await load(path);
+  if (!isAtoll(module.default)) {
+    throw new SettingsError(
+      `ATOLL_CONFIG: the default export of ${path} is not a schema; for example: export default defineAtoll({ entities: { … } });`,
+    );
+  }
+  try {
+    checkCustomPolicies(module.default);
+  } catch (error) {
+    throw error instanceof SchemaError ? new SettingsError(`ATOLL_CONFIG: ${path}: ${error.message}`) : error;
+  }
+  return module.default;
+}
+
+async function load(path: string): Promise<{ readonly default?: unknown }> {
+  try {
+    return await importSchema(resolve(path));
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : String(error);
+    throw new SettingsError(`ATOLL_CONFIG: cannot load ${path}: ${reason}`);
+  }
+}

@@ -1,0 +1,100 @@
+import { useState } from 'react';
+import type { Row } from '@atoll/client/live';
+import type { EntityValue } from '@atoll/schema';
+import { isDeleted, type Boards, type Card } from '../model.js';
+import { CardDetails } from './card-details.js';
+import { CardTile, Columns } from './columns.js';
+import { AddForm } from './controls.js';
+import { live, me, useLive, type Send } from './session.js';
+
+type BoardRow = Row<EntityValue<Boards['entities']['board']>>;
+
+/** A board, or with the id `mine` the user's cards of all boards. */
+export function Board({ id, boards, send }: { id: string; boards: readonly BoardRow[]; send: Send }) {
+  const isMine = id === 'mine';
+  // One list for all columns: a moved card is in its new column at once, also offline.
+  const list = isMine
+    ? live.card.list('byAssignee', { where: { assignee: me.id } })
+    : live.card.list('byBoard', { where: { board: id } });
+  const { rows, hasMore, state } = useLive(list);
+  const team = useLive(live.team(me.team)).value;
+  const [openId, open] = useState<string>();
+  const [showsDeleted, setShowsDeleted] = useState(false);
+
+  const cards = rows.filter(({ value }) => !isDeleted(value)).sort((a, b) => a.value.rank - b.value.rank);
+  const deleted = rows.filter(({ value }) => isDeleted(value));
+  const opened = cards.find((card) => card.id === openId);
+  if (openId && !opened) open(undefined);
+  const boardOf = (id: string) => boards.find((board) => board.id === id)?.value;
+  const columnsOf = (id: string) =>
+    Object.entries(boardOf(id)?.columns ?? {})
+      .sort(([, a], [, b]) => Number(a) - Number(b))
+      .map(([name]) => name);
+  const addColumn = (key: string) =>
+    live.board(id).change({ field: 'columns', op: 'at', key, then: { op: 'lower', value: Date.now() } });
+  const tileOf = (card: Row<Card>) => (
+    <CardTile key={card.id} card={card} isOpen={card === opened} onClick={() => open(card.id)} />
+  );
+
+  return (
+    <main>
+      <div className="toolbar">
+        <h1>{isMine ? 'My cards' : (boardOf(id)?.name ?? 'New board')}</h1>
+        {team && (
+          <small className="quota">{`Team: ${team.quota - team.cardsLeft.value} of ${team.quota} cards`}</small>
+        )}
+        {hasMore && <button onClick={list.loadMore}>Load more</button>}
+        {!isMine && <AddForm label="Add a column" onAdd={addColumn} />}
+        <button aria-pressed={showsDeleted} onClick={() => setShowsDeleted(!showsDeleted)}>
+          Deleted ({deleted.length})
+        </button>
+      </div>
+      <div className="columns">
+        {state === 'offline' && rows.length === 0 ? (
+          <p>These cards are loaded when you are online again.</p>
+        ) : showsDeleted ? (
+          <DeletedCards cards={deleted} send={send} />
+        ) : isMine ? (
+          boards.map(({ id, value: { name } }) => (
+            <section key={id} aria-label={name}>
+              <h2>{name}</h2>
+              <ul>{cards.filter(({ value }) => value.board === id).map(tileOf)}</ul>
+            </section>
+          ))
+        ) : (
+          <Columns board={id} names={columnsOf(id)} cards={cards} openId={openId} open={open} send={send} />
+        )}
+      </div>
+      {opened && (
+        <CardDetails
+          key={opened.id}
+          card={opened}
+          columns={columnsOf(opened.value.board)}
+          close={() => open(undefined)}
+          send={send}
+        />
+      )}
+    </main>
+  );
+}
+
+function DeletedCards({ cards, send }: { cards: readonly Row<Card>[]; send: Send }) {
+  const erase = ({ id, value }: Row<Card>) =>
+    confirm(`Erase “${value.title}” and its history for ever?`) && void send(`/cards/${id}/erase`);
+  return (
+    <section className="deleted" aria-label="Deleted cards">
+      <h2>{cards.length === 0 ? 'No card is deleted' : 'Deleted cards do not count against the quota'}</h2>
+      <ul>
+        {cards.map((card) => (
+          <li key={card.id}>
+            <span>{card.value.title}</span>
+            <button onClick={() => void send(`/cards/${card.id}/restore`)}>Restore</button>
+            <button className="danger" onClick={() => erase(card)}>
+              Erase
+            </button>
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}

@@ -1,0 +1,141 @@
+import { useEffect, useRef } from 'react';
+import { EditorView, keymap } from '@codemirror/view';
+import { yCollab } from 'y-codemirror.next';
+import type { Row } from '@atoll/client/live';
+import { liveText } from '@atoll/client/live-text';
+import { users, set, type Card } from '../model.js';
+import { formatDay } from './controls.js';
+import { live, me, useLive, type Send } from './session.js';
+
+const allLabels: Card['labels'] = ['bug', 'design', 'docs', 'urgent'];
+
+interface Props {
+  card: Row<Card>;
+  columns: readonly string[];
+  close: () => void;
+  send: Send;
+}
+
+export function CardDetails({ card: { id, value }, columns, close, send }: Props) {
+  const { change } = live.card(id);
+  const { title, column, assignee, labels, votes, due } = value;
+  const hasVoted = votes.includes(me.id);
+  function leave() {
+    close();
+    document.getElementById(id)?.focus();
+  }
+
+  return (
+    <section className="details" aria-label="Card" onKeyDown={({ key }) => key === 'Escape' && leave()}>
+      <div className="row">
+        <input
+          className="title"
+          aria-label="Title"
+          value={title}
+          maxLength={100}
+          autoFocus
+          onChange={({ target }) => change(set('title', target.value))}
+        />
+        <button aria-label="Close" onClick={leave}>
+          ✕
+        </button>
+      </div>
+      <div className="row fields">
+        <label>
+          Column
+          <select value={column} onChange={({ target }) => change(set('column', target.value))}>
+            {columns.map((name) => (
+              <option key={name}>{name}</option>
+            ))}
+          </select>
+        </label>
+        <label>
+          Assignee
+          <select
+            value={assignee ?? ''}
+            onChange={({ target }) => change(set('assignee', target.value || null))}
+          >
+            <option value="">Nobody</option>
+            {users.map(({ id, name }) => (
+              <option key={id} value={id}>
+                {name}
+              </option>
+            ))}
+          </select>
+        </label>
+        {due === null || typeof due === 'string' ? (
+          <label>
+            Due date
+            <input
+              type="date"
+              max="9999-12-31"
+              value={due ?? ''}
+              onChange={({ target }) => change(set('due', target.value || null))}
+            />
+          </label>
+        ) : (
+          <fieldset className="conflict">
+            <legend>Due date: choose one</legend>
+            {due.siblings.map((day) => (
+              <button key={day} onClick={() => change(set('due', day))}>
+                {formatDay(day)}
+              </button>
+            ))}
+          </fieldset>
+        )}
+      </div>
+      <Description id={id} saved={value.description} />
+      <div className="row">
+        {allLabels.map((element) => (
+          <button
+            key={element}
+            className={`label ${element}`}
+            aria-pressed={labels.includes(element)}
+            onClick={() =>
+              change({ field: 'labels', op: labels.includes(element) ? 'remove' : 'add', element })
+            }
+          >
+            {element}
+          </button>
+        ))}
+        <button
+          className="vote"
+          aria-pressed={hasVoted}
+          onClick={() => change({ field: 'votes', op: hasVoted ? 'remove' : 'add', element: me.id })}
+        >
+          Vote ({votes.length})
+        </button>
+        <button className="danger" onClick={() => void send(`/cards/${id}/delete`)}>
+          Delete
+        </button>
+      </div>
+    </section>
+  );
+}
+
+/** Left to the browser, Enter can insert two line breaks. */
+const enter = keymap.of([{ key: 'Enter', run: breakLine, shift: breakLine }]);
+
+function breakLine(editor: EditorView): boolean {
+  editor.dispatch(editor.state.replaceSelection('\n'), { scrollIntoView: true });
+  return true;
+}
+
+/** Several users can type at once. Until the browser has the document, as it may not offline, this shows the text of the list. */
+function Description({ id, saved }: { id: string; saved: string }) {
+  const { text, isLoaded, state } = useLive(liveText(live.card(id), 'description'));
+  const parent = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    if (!isLoaded) return;
+    const label = EditorView.contentAttributes.of({ 'aria-label': 'Description' });
+    const extensions = [yCollab(text, null), enter, EditorView.lineWrapping, label];
+    const editor = new EditorView({ doc: text.toString(), extensions, parent: parent.current! });
+    return () => editor.destroy();
+  }, [text, isLoaded]);
+  return (
+    <div className="description" ref={parent}>
+      {!isLoaded && <p>{saved}</p>}
+      {!isLoaded && state === 'offline' && <small>You can edit this text when you are online again.</small>}
+    </div>
+  );
+}

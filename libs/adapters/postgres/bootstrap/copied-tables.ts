@@ -1,0 +1,80 @@
+import { createHash } from 'node:crypto';
+import { promisify } from 'node:util';
+import { gunzip, gzip } from 'node:zlib';
+import type { ClientBase } from 'pg';
+import { migrations, recordedName } from '../migrations.js';
+import { quoted } from '../sql-text.js';
+
+/** Stands for the database schema of this release. */
+export const schemaHash = createHash('sha256')
+  .update(migrations.map(recordedName).join())
+  .digest('hex')
+  .slice(0, 16);
+
+/** Each region makes these for itself. Events have pages of their own. A table that is not named here is copied. */
+const notCopied: ReadonlySet<string> = new Set([
+  'region_identity',
+  'process',
+  'process_secret',
+  'published_offset',
+  'freshness',
+  'entity_index',
+  'index_entry',
+  'index_name',
+  'retention_progress',
+  'bootstrap_progress',
+  'bootstrap_page',
+  'bootstrap_snapshot',
+  'database_size',
+  'event',
+]);
+
+/** Without the tables that others have created in the schema. */
+const copiedNames = migrations
+  .flatMap(({ sql }) => [...sql.matchAll(/create table atoll\.(\w+)/g)].map(([, name = '']) => name))
+  .filter((name) => !notCopied.has(name));
+
+/** The name of the pages that list compacted events. They come after all tables. */
+export const compactedEvents = 'compacted events';
+
+export interface CopiedTable {
+  readonly name: string;
+  /** With its schema, for SQL. It also names the type of its rows. */
+  readonly sqlName: string;
+  /** The columns of the primary key, quoted. */
+  readonly keys: readonly string[];
+  /** SQL for the size of a row, which does not read a large `bytea`. */
+  readonly size: string;
+}
+
+/** By name. */
+export async function copiedTables(client: ClientBase): Promise<readonly CopiedTable[]> {
+  const { rows } = await client.query<{ name: string; keys: string[]; sizes: string[] }>(
+    `select relname::text as name,
+       array(select format('%I', attname) from unnest(indkey) with ordinality as key (number, place)
+             join pg_attribute on attrelid = indrelid and attnum = number order by place) as keys,
+       array(select format('coalesce(octet_length(%I%s), 0)::int8', attname,
+                           case when atttypid <> 'bytea'::regtype then '::text' end)
+             from pg_attribute where attrelid = indrelid and attnum > 0 and attlen < 0 and not attisdropped) as sizes
+     from pg_class join pg_index on indrelid = pg_class.oid and indisprimary
+     where relnamespace = 'atoll'::regnamespace and relname = any ($1::name[]) order by relname`,
+    [copiedNames],
+  );
+  return rows.map(({ name, keys, sizes }) => ({
+    name,
+    sqlName: `atoll.${quoted(name)}`,
+    keys,
+    size: ['64', ...sizes].join(' + '),
+  }));
+}
+
+/** @param rows the text of an array of rows, as Postgres writes it */
+export async function packRows(table: string, rows: string): Promise<string> {
+  return `${table}:${(await promisify(gzip)(rows, { level: 1 })).toString('base64')}`;
+}
+
+export async function unpackRows(page: string): Promise<{ readonly table: string; readonly rows: string }> {
+  const at = page.indexOf(':');
+  const rows = await promisify(gunzip)(Buffer.from(page.slice(at + 1), 'base64'));
+  return { table: page.slice(0, at), rows: rows.toString() };
+}

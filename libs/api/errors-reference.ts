@@ -1,0 +1,52 @@
+import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import { errorCatalogue, grpcStatusNumbers } from './error-catalogue.js';
+
+const intro = `# Errors
+
+Every error is an RFC 9457 problem (\`application/problem+json\`) over HTTP. Over gRPC it is a rich status: \`google.rpc.Status\` in
+\`grpc-status-details-bin\`, with \`ErrorInfo\` (the code as \`reason\`; \`retryable\`, \`requestId\` and \`region\` as metadata) and
+\`BadRequest\` (the field errors). Both have the same properties. The trailing metadata \`atoll-error-code\` and \`atoll-retryable\` repeat the
+two that a program decides by, for clients that do not decode the rich status.
+
+- \`code\`: one of the codes below. Programs decide by it.
+- \`detail\`: what happened this time, as human-readable text.
+- \`retryable\`: true if the same request can succeed later. Retry a write with the same mutation id.
+- \`requestId\`, \`region\`: for support.
+- \`errors\`: \`[{ path, code, detail }]\`, one per wrong value; \`path\` is a JSON pointer into the body.
+
+A retryable error gives the minimum pause in seconds: \`Retry-After\` over HTTP, \`retry-after\` in the trailing metadata over gRPC.
+
+A process that is overloaded rejects requests with \`overloaded\` before it executes any part of them. It does so when too many requests,
+body bytes or commands are in progress, and when a command would wait much longer than a second. A batch fails as a whole, or its outcomes
+show which of its changes were rejected. Clients share the limits fairly: one that uses most of a process is rejected while others are
+still served. \`detail\` then names the client, which is the \`name\` of its access token.
+
+A gRPC call with a deadline gets its error shortly before the deadline. An error without a code comes from the gRPC library, for example
+after a broken connection. Treat it as \`unavailable\`.
+
+No request is ever executed in part. Only after \`deadline_exceeded\`, \`unavailable\`, \`internal\` and \`escrow_lapsed\` is it unknown
+whether a write took effect; a retry with the same mutation id gives the result. After \`acks_incomplete\` the write has taken effect.
+
+This reference is generated from \`libs/api/error-catalogue.ts\`; \`vitest -u\` updates it.
+`;
+
+/** Content of docs/reference/errors.md. */
+export function renderErrorsReference(): string {
+  const sections = (Object.keys(errorCatalogue) as ErrorCode[]).map(renderEntry);
+  return `${intro}\n${sections.join('\n')}`;
+}
+
+function renderEntry(code: ErrorCode): string {
+  const { httpStatus, grpcStatus, title, meaning, whatToDo } = errorCatalogue[code];
+  const { retryable } = new OperatingError(code, title);
+  return [
+    `## ${code}`,
+    '',
+    `${title}. HTTP ${httpStatus}, gRPC ${grpcStatus} (${grpcStatusNumbers[grpcStatus]}), ${retryable ? 'retryable' : 'not retryable'}.`,
+    '',
+    meaning,
+    '',
+    `What to do: ${whatToDo}`,
+    '',
+  ].join('\n');
+}

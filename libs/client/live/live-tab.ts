@@ -1,0 +1,281 @@
+import type { EntityRef } from '@atoll/api/types.js';
+import { AtollError } from '../errors.js';
+import { Entity, keyOf, type Tab } from './entity.js';
+import type { Environment, TabMessage } from './environment.js';
+import { List } from './list.js';
+import { Observable } from './observable.js';
+import { isDisposable, type Addition, type EntityRecord, type TextCodec } from './record.js';
+import { Stream } from './stream.js';
+import type { LiveState, TabSnapshot } from './types.js';
+import type { FieldDescriptions, ListQuery } from './wire.js';
+
+const recordsMax = 1_000;
+/** In memory. Rendering a full list must not replace the objects of its own rows. */
+const entitiesMax = 2_000;
+const listsMax = 200;
+/** Further requests would wait for a connection until their time is over. */
+const requestsMax = 16;
+
+/** The live objects and lists of one user in one tab. It decides when the stream is open, and which requests start. */
+export class LiveTab implements Tab {
+  readonly snapshots = new Observable(() => this.#snapshot());
+  readonly stream: Stream;
+  codec: TextCodec | undefined;
+  stops = 0;
+  /** A cleared tab runs again with its next subscription or change. */
+  #phase: 'starting' | 'running' | 'cleared' | 'closed' = 'starting';
+  readonly #started: Promise<void>;
+  readonly #stopListening: () => void;
+  /** By key; the one that has sent a request last is the last. */
+  readonly #entities = new Map<string, Entity>();
+  readonly #lists = new Map<string, List>();
+  readonly #descriptions = new Map<string, FieldDescriptions>();
+  /** For each stored record, when it was written; `Infinity` if it must not be deleted. */
+  readonly #usedMillis = new Map<string, number>();
+  #hasStoreFailed = false;
+  #isScheduled = false;
+
+  constructor(
+    readonly environment: Environment,
+    readonly user: string,
+  ) {
+    this.stream = new Stream({
+      environment,
+      user,
+      onHeartbeat: () => this.#entities.forEach((entity) => entity.onHeartbeat()),
+      onChange: () => this.update(),
+    });
+    this.#stopListening = environment.listen(
+      (message) => this.#onMessage(message),
+      () => this.#onWake(),
+    );
+    this.#started = this.#start();
+  }
+
+  get problem(): 'denied' | 'offline' | undefined {
+    if (this.#phase === 'cleared' || this.stream.problem === 'denied') return 'denied';
+    return this.#phase === 'closed' || !this.environment.isVisible() ? 'offline' : this.stream.problem;
+  }
+
+  entity({ type, id }: EntityRef): Entity {
+    const create = (): Entity => new Entity(this, { type, id });
+    return cached(this.#entities, keyOf({ type, id }), entitiesMax, create);
+  }
+
+  list(query: ListQuery): List {
+    const create = (): List => new List(this, query, (entity) => this.#entities.get(keyOf(entity)));
+    return cached(this.#lists, JSON.stringify(query), listsMax, create);
+  }
+
+  /** Before each subscription, change and `saved`. @throws AtollError `invalid_request` after `close` */
+  resume(): void {
+    if (this.#phase === 'closed')
+      throw new AtollError('invalid_request', 'close() was called; call connectLive() again', {
+        retryable: false,
+      });
+    if (this.#phase === 'cleared') this.#phase = 'running';
+  }
+
+  subscribe(snapshots: Observable<unknown>, listener: () => void): () => void {
+    this.resume();
+    const stop = snapshots.listen(listener);
+    this.#schedule();
+    return () => {
+      stop();
+      this.#schedule();
+    };
+  }
+
+  async saved(): Promise<void> {
+    this.resume();
+    await this.#started;
+    const unsaved = [...this.#entities.values()].filter((entity) => !entity.isIdle);
+    await Promise.all(unsaved.map((entity) => entity.saved()));
+  }
+
+  async clear(): Promise<void> {
+    this.resume();
+    this.#stop();
+    await this.environment.store.clear();
+    if (this.#phase !== 'closed') this.environment.broadcast({ isCleared: true });
+  }
+
+  close(): void {
+    this.#phase = 'closed';
+    this.stream.restart();
+    // The last changes are still on their way to the store.
+    void this.#settled().then(() => {
+      this.#stop();
+      this.#stopListening();
+    });
+  }
+
+  lookUp({ type, id }: EntityRef): Pick<Addition, 'fields' | 'row'> {
+    let fields = this.#descriptions.get(type);
+    for (const { watched, result, isObserved } of this.#lists.values()) {
+      if (watched.type !== type || result === undefined || !isObserved) continue;
+      fields = result.fields;
+      const row = result.rows.find((one) => one.id === id);
+      if (row) return { fields, row };
+    }
+    return { fields };
+  }
+
+  onStored(key: string, record: EntityRecord | undefined): void {
+    this.#hasStoreFailed = false;
+    const isNew = !this.#usedMillis.has(key);
+    this.#note(key, record);
+    if (isNew && record) this.#evict();
+  }
+
+  onStoreFailed(error: unknown): void {
+    this.#hasStoreFailed = true;
+    this.environment.report(error);
+    this.update();
+  }
+
+  update(): void {
+    const entities = [...this.#entities.values()].filter(({ isObserved }) => isObserved);
+    const texts = entities.flatMap(({ textReaders }) => [...textReaders]);
+    for (const { snapshots } of [...entities, ...texts, ...this.#lists.values(), this])
+      snapshots.publish((error) => this.environment.report(error));
+    this.#schedule();
+  }
+
+  /** Finds the records with changes to send or rejections to show. */
+  async #start(): Promise<void> {
+    try {
+      const records = await this.environment.store.readAll();
+      for (const record of this.stops === 0 ? records : []) {
+        this.#note(keyOf(record), record);
+        if (!isDisposable(record)) this.entity(record).read();
+      }
+    } catch (error) {
+      this.onStoreFailed(error);
+    }
+    await this.#settled();
+    if (this.#phase === 'starting') this.#phase = 'running';
+    this.update();
+  }
+
+  #settled(): Promise<unknown> {
+    return Promise.all([...this.#entities.values()].map((entity) => entity.settled()));
+  }
+
+  /** Forgets everything in memory. */
+  #stop(): void {
+    if (this.#phase !== 'closed') this.#phase = 'cleared';
+    this.stops += 1;
+    this.#usedMillis.clear();
+    this.stream.restart();
+    for (const one of [...this.#entities.values(), ...this.#lists.values()]) one.forget();
+    this.update();
+  }
+
+  #onMessage(message: TabMessage): void {
+    if ('isCleared' in message) return this.#stop();
+    const [type = '', ...id] = message.changed.split('/');
+    this.entity({ type, id: id.join('/') }).onOtherTab();
+  }
+
+  #onWake(): void {
+    this.stream.restart();
+    for (const entity of this.#entities.values()) entity.wake();
+    this.update();
+  }
+
+  /** Runs `startRequests` once for all updates of a task. */
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    void Promise.resolve().then(() => {
+      this.#isScheduled = false;
+      this.#startRequests();
+    });
+  }
+
+  #startRequests(): void {
+    const entities = this.#entities;
+    const { stream } = this;
+    if (this.#phase === 'cleared' || this.#phase === 'closed') return stream.follow(undefined);
+    const due = [...entities.values()].filter((entity) => entity.isDue);
+    const watchers = this.#watchers();
+    // HTTP/1.1 has six connections for all tabs. So a hidden tab closes its stream as soon as it has a heartbeat.
+    if (this.environment.isVisible() && (watchers.length > 0 || this.snapshots.isObserved))
+      stream.follow(watchers);
+    else stream.follow(due.length > 0 && !stream.maySend ? [] : undefined);
+    if (!stream.maySend) return;
+    const running = [...entities.values()].filter(({ isSending }) => isSending).length;
+    for (const entity of due.slice(0, Math.max(0, requestsMax - running))) {
+      const key = keyOf(entity.watched);
+      entities.delete(key);
+      entities.set(key, entity);
+      void entity.send();
+    }
+  }
+
+  /** In an order that does not depend on requests. */
+  #watchers(): readonly (Entity | List)[] {
+    return [...this.#entities, ...this.#lists]
+      .filter(([, { isObserved }]) => isObserved)
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([, watcher]) => watcher);
+  }
+
+  #note(key: string, record: EntityRecord | undefined): void {
+    if (record === undefined) this.#usedMillis.delete(key);
+    else this.#usedMillis.set(key, isDisposable(record) ? record.usedMillis : Infinity);
+    if (record?.fields) this.#descriptions.set(record.type, record.fields);
+  }
+
+  /** Deletes the oldest records above the limit, except those that this tab uses. */
+  #evict(): void {
+    const excess = this.#usedMillis.size - recordsMax;
+    if (excess <= 0) return;
+    const oldest = [...this.#usedMillis]
+      .filter(([key, millis]) => millis < Infinity && this.#entities.get(key)?.isIdle !== false)
+      .sort(([, a], [, b]) => a - b);
+    for (const [key] of oldest.slice(0, excess)) {
+      this.#usedMillis.delete(key);
+      this.#entities.delete(key);
+      this.environment.store
+        .update(key, (record) => (record && isDisposable(record) ? undefined : record))
+        .catch((error: unknown) => this.onStoreFailed(error));
+    }
+  }
+
+  #snapshot(): TabSnapshot {
+    const entities = [...this.#entities.values()];
+    const pending = entities.reduce((sum, entity) => sum + entity.pending, 0);
+    const isSyncing =
+      pending > 0 || this.#watchers().some(({ state }) => state === 'loading' || state === 'syncing');
+    const own: LiveState = this.#phase === 'starting' ? 'loading' : isSyncing ? 'syncing' : 'fresh';
+    const rejecting = entities.filter(({ rejections }) => rejections.length > 0);
+    return {
+      state: this.problem ?? own,
+      pending,
+      rejections: rejecting
+        .sort((a, b) => (keyOf(a.watched) < keyOf(b.watched) ? -1 : 1))
+        .flatMap(({ rejections }) => rejections),
+      isDurable: this.environment.store.isDurable() && !this.#hasStoreFailed,
+    };
+  }
+}
+
+/** The entry of a key. A new one replaces the first idle one above the limit. */
+function cached<T extends Entity | List>(
+  entries: Map<string, T>,
+  key: string,
+  sizeMax: number,
+  create: () => T,
+): T {
+  const known = entries.get(key);
+  if (known !== undefined) return known;
+  for (const [other, entry] of entries) {
+    if (entries.size < sizeMax) break;
+    if (entry.isIdle) entries.delete(other);
+  }
+  const entry = create();
+  entries.set(key, entry);
+  return entry;
+}

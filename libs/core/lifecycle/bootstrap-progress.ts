@@ -1,0 +1,122 @@
+import { regionOf, type Actor, type Dot } from '../clocks/dot.js';
+
+/*
+ * Bootstrap: how an empty database copies the database of another region, its source (PROTOCOL §9, ADR 0046).
+ *
+ *     stage         what is copied
+ *
+ *     events        the events, in a few rounds through all shards ◄──┐
+ *        ▼                                                            │
+ *     last-events   from a snapshot: the events that are left ────────┤ the snapshot has ended
+ *        ▼                                                            │
+ *     tables        from the same snapshot: all other tables ─────────┘
+ *        ▼
+ *     complete      the database gets a new actor, which joins
+ *
+ * An event that the source compacts before it is copied is in a base snapshot, which is copied with the tables. The progress is stored with each page.
+ */
+
+/** The last event of a stream. */
+export interface StreamHead extends Dot {
+  readonly shard: number;
+  readonly hash: string;
+}
+
+export interface Snapshot {
+  readonly id: string;
+  /** An estimate of its rows, without events. */
+  readonly rows: number;
+}
+
+/** `shard`: the first one that the round has not finished. `after`: the position in the tables, absent at their start. */
+export type BootstrapStage =
+  | { readonly name: 'events'; readonly round: number; readonly shard: number }
+  | { readonly name: 'last-events'; readonly snapshot: Snapshot; readonly shard: number }
+  | { readonly name: 'tables'; readonly snapshot: Snapshot; readonly after?: string; readonly rows: number }
+  | { readonly name: 'complete' };
+
+/** It is stored as JSON. */
+export interface BootstrapProgress {
+  /** The earlier databases of the region, if an operator has stated that they are gone. */
+  readonly replaces?: readonly Actor[] | undefined;
+  /** Absent until the first page is stored. */
+  readonly source?: Actor;
+  readonly stage: BootstrapStage;
+  /** How far each stream is copied. */
+  readonly heads: readonly StreamHead[];
+  readonly events: number;
+  /** Includes events that the source has compacted. */
+  readonly eventsLeft: number;
+}
+
+/** Each round copies what was written during the one before, so it is shorter. Little is left for the snapshot. */
+export const roundsWithoutSnapshot = 3;
+
+export function initialBootstrapProgress(replaces: readonly Actor[] | undefined): BootstrapProgress {
+  return { replaces, stage: { name: 'events', round: 0, shard: 0 }, heads: [], events: 0, eventsLeft: 0 };
+}
+
+/** What the source has responded to a request for events. */
+export interface CopiedEvents {
+  readonly source: Actor;
+  /** Only those that have moved. */
+  readonly heads: readonly StreamHead[];
+  readonly events: number;
+  readonly eventsLeft: number;
+  /** Absent at the end of the round. */
+  readonly nextShard?: number | undefined;
+}
+
+export function afterEvents(
+  progress: BootstrapProgress,
+  stage: EventStage,
+  page: CopiedEvents,
+): BootstrapProgress {
+  const { source, eventsLeft, nextShard } = page;
+  const heads = new Map([...progress.heads, ...page.heads].map((one) => [`${one.shard} ${one.actor}`, one]));
+  return {
+    ...progress,
+    source,
+    stage: nextShard === undefined ? afterRound(stage) : { ...stage, shard: nextShard },
+    heads: [...heads.values()],
+    events: progress.events + page.events,
+    eventsLeft,
+  };
+}
+
+export type EventStage = Extract<BootstrapStage, { readonly shard: number }>;
+
+function afterRound(stage: EventStage): BootstrapStage {
+  if (stage.name === 'events') return { name: 'events', round: stage.round + 1, shard: 0 };
+  return { name: 'tables', snapshot: stage.snapshot, rows: 0 };
+}
+
+/** The events stay. One more round copies those that were written since. */
+export function afterSnapshotEnded(progress: BootstrapProgress): BootstrapProgress {
+  return { ...progress, stage: { name: 'events', round: roundsWithoutSnapshot - 1, shard: 0 } };
+}
+
+/** What one process knows about the bootstrap. */
+export interface BootstrapStatus {
+  /** Absent until it is read. */
+  readonly progress?: BootstrapProgress | undefined;
+  /** Why the last step of this process has failed. */
+  readonly problem?: string | undefined;
+}
+
+export function describeBootstrap({ progress, problem }: BootstrapStatus): string {
+  const source = progress?.source === undefined ? 'another region' : regionOf(progress.source);
+  const sentences = [
+    `This region bootstraps its database from ${source}, because other regions have compacted events that it is missing.`,
+    ...(progress?.source === undefined ? [] : [describeProgress(progress)]),
+    ...(problem === undefined ? [] : [`The last step has failed, and is retried: ${problem}.`]),
+  ];
+  return sentences.join(' ');
+}
+
+function describeProgress({ stage, events, eventsLeft }: BootstrapProgress): string {
+  if (stage.name === 'complete') return `It has ${events} events, and all other rows.`;
+  if (stage.name !== 'tables') return `It has ${events} events, and at most ${eventsLeft} are left.`;
+  const total = Math.max(stage.rows, stage.snapshot.rows);
+  return `It has ${events} events, and ${stage.rows} of about ${total} other rows.`;
+}

@@ -1,0 +1,146 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { StreamHead } from '@atoll/core/lifecycle/bootstrap-progress.js';
+import type { BootstrapReader } from '../../ports/region-database.js';
+import type { Request, Response } from '../../protocol/messages.js';
+import type { RequestHandlers } from '../../protocol/request-router.js';
+import type { OriginProofs } from '../../replication/origin-proofs.js';
+import { isStorageError } from '../../runtime/errors.js';
+import type { RegionContext } from '../../runtime/region-context.js';
+import { streamKey } from '../../runtime/stream-key.js';
+import type { RegionLifecycle } from '../region-lifecycle.js';
+
+export interface BootstrapHandlersParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
+  readonly proofs: Pick<OriginProofs, 'create'>;
+}
+
+type EventsRequest = Extract<Request, { readonly kind: 'bootstrap-events' }>;
+type EventsResponse = Extract<Response, { readonly kind: 'copied-events' }>;
+
+/** What each read of a stream counts in a page, so that a page of many short streams takes no longer than a full one. */
+const readsPerPageMax = 256;
+
+/**
+ * The requests of a region that bootstraps from this database (PROTOCOL §9). No request depends on the process that had the one before.
+ *
+ * They are rejected with `not_found` if the snapshot has ended, and with `database_replaced` if the pages that the other region
+ * has are not of this database.
+ */
+export function bootstrapHandlers(context: RegionContext, { lifecycle, proofs }: BootstrapHandlersParts) {
+  const { identity, limits, log } = context;
+
+  async function serve<T>(
+    { format, source }: Pick<EventsRequest, 'format' | 'source'>,
+    work: () => Promise<T | undefined>,
+  ): Promise<T> {
+    if (source !== undefined && source !== identity.actor) throw otherDatabase();
+    if (lifecycle.isStopped)
+      throw new OperatingError('unavailable', 'it has stopped, or bootstraps its own database');
+    if (format !== log.bootstrapSource.format)
+      throw new OperatingError(
+        'precondition_failed',
+        'it has another database schema or number of shards. Both regions need the same release and the same ATOLL_SHARDS',
+      );
+    try {
+      const result = await work();
+      if (result === undefined) throw new OperatingError('not_found', 'the snapshot has ended');
+      return result;
+    } catch (error) {
+      // The operator looks at the region that bootstraps, so that needs the cause.
+      throw isStorageError(error) ? new OperatingError('unavailable', error.message) : error;
+    }
+  }
+
+  return {
+    'bootstrap-events': {
+      serve: (request) =>
+        serve(request, () =>
+          log.bootstrapSource.read(request.snapshot, (reader) =>
+            readEvents(reader, request, context, proofs),
+          ),
+        ),
+    },
+    'open-snapshot': {
+      serve: (request, region) =>
+        serve(request, async () => ({
+          kind: 'snapshot',
+          ...(await log.bootstrapSource.openSnapshot(region)),
+        })),
+    },
+    'bootstrap-tables': {
+      async serve(request) {
+        const { snapshot, after, offset } = request;
+        const page = await serve(request, () =>
+          log.bootstrapSource.read(snapshot, (reader) => reader.tables(after, limits.bootstrapPageBytesMax)),
+        );
+        // Concurrent writes can make one entity larger than a message.
+        const end = offset + 2 * limits.bootstrapPageBytesMax;
+        const rows = page.rows.slice(offset, end);
+        return {
+          kind: 'copied-tables',
+          rows,
+          count: page.count,
+          next: page.next,
+          isPartial: end < page.rows.length,
+        };
+      },
+    },
+    'close-snapshot': {
+      serve: (request, region) =>
+        serve(request, async () => {
+          await log.bootstrapSource.closeSnapshot(region);
+          return { kind: 'snapshot-closed' };
+        }),
+    },
+  } satisfies RequestHandlers;
+}
+
+/** One page of the events that the other region is missing. @throws OperatingError database_replaced */
+async function readEvents(
+  reader: BootstrapReader,
+  request: EventsRequest,
+  { identity, limits, hashing }: RegionContext,
+  proofs: BootstrapHandlersParts['proofs'],
+): Promise<EventsResponse> {
+  const own = new Map((await reader.heads()).map((head) => [streamKey(head.shard, head.actor), head]));
+  const copied = new Map(request.heads.map((head) => [streamKey(head.shard, head.actor), head]));
+  for (const [key, { seq, hash }] of copied) {
+    const head = own.get(key);
+    if (!head || head.seq < seq || (head.seq === seq && head.hash !== hash)) throw otherDatabase();
+  }
+  const moved = new Map<string, StreamHead>();
+  const copiedOf = (key: string): StreamHead | undefined => moved.get(key) ?? copied.get(key);
+  const parts: EventsResponse['parts'][number][] = [];
+  let events = 0;
+  let room = limits.bootstrapPageBytesMax;
+  let nextShard: number | undefined;
+  for (const [key, head] of own) {
+    const { shard, actor } = head;
+    if (shard < request.fromShard) continue;
+    for (let at = copiedOf(key); at?.seq !== head.seq && room > 0; at = copiedOf(key)) {
+      const range = { shard, actor, from: (at?.seq ?? 0) + 1, upTo: head.seq, limit: limits.fetchEventsMax };
+      const part = await reader.events({ ...range, bytesMax: Math.min(room, limits.fetchBytesMax) });
+      if (part.previousHash !== undefined && part.previousHash !== at?.hash) throw otherDatabase();
+      moved.set(key, { ...head, ...part.last });
+      room -= Math.max(part.bytes, limits.bootstrapPageBytesMax / readsPerPageMax);
+      events += part.count;
+      if (!part.last) continue;
+      // A region stores its own events without proofs. The target needs them to pass these events on.
+      const [proof] = regionOf(actor) === identity.region ? proofs.create([part.last.hash]) : [];
+      parts.push({ rows: part.rows, ...(proof && { proof: hashing.base64Url(proof) }) });
+    }
+    if (copiedOf(key)?.seq !== head.seq) nextShard ??= shard;
+  }
+  let eventsLeft = 0;
+  for (const [key, { seq }] of own) eventsLeft += seq - (copiedOf(key)?.seq ?? 0);
+  const heads = [...moved.values()];
+  return { kind: 'copied-events', source: identity.actor, parts, heads, events, eventsLeft, nextShard };
+}
+
+function otherDatabase(): OperatingError {
+  return new OperatingError(
+    'database_replaced',
+    'its database is not the one with which the bootstrap began',
+  );
+}

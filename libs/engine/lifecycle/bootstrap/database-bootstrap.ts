@@ -1,0 +1,279 @@
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import {
+  afterEvents,
+  afterSnapshotEnded,
+  initialBootstrapProgress,
+  roundsWithoutSnapshot,
+  type BootstrapProgress,
+  type BootstrapStage,
+  type EventStage,
+} from '@atoll/core/lifecycle/bootstrap-progress.js';
+import type { Clock } from '../../ports/clock.js';
+import type { RegionIdentity } from '../../ports/event-log.js';
+import type { Timing } from '../../ports/limits.js';
+import type { Hashing, RecordAuth } from '../../ports/record-auth.js';
+import type { BootstrapStep, BootstrapTarget } from '../../ports/region-database.js';
+import type { Telemetry } from '../../ports/telemetry.js';
+import type { DatabaseResponse, Request, Response } from '../../protocol/messages.js';
+import type { PeerRequests } from '../../protocol/peer-requests.js';
+import { namedActors } from '../../protocol/replacement-record.js';
+import { isTransient } from '../../runtime/errors.js';
+import { Signal } from '../../runtime/signal.js';
+import { askAboutDatabases, hasRemoved, type DatabaseResponses } from '../ask-about-databases.js';
+import type { RegionLifecycle } from '../region-lifecycle.js';
+
+export interface DatabaseBootstrapParts {
+  readonly identity: RegionIdentity;
+  readonly target: BootstrapTarget;
+  /** See `BootstrapSource.format`. */
+  readonly format: string;
+  readonly lifecycle: Pick<RegionLifecycle, 'note'>;
+  /** All other regions. */
+  readonly regions: readonly string[];
+  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly auth: RecordAuth;
+  readonly hashing: Hashing;
+  readonly clock: Clock;
+  readonly timing: Pick<Timing, 'leaseMillis'>;
+  readonly telemetry: Telemetry;
+  /** The region uses another actor now, so the process has to start again. */
+  readonly restart: () => void;
+}
+
+/** A page takes this long at 100 kB a second. The source keeps a snapshot for longer. */
+const pageMillisMax = 45_000;
+const questionMillisMax = 2_000;
+/** A process takes over when no other one has stored a step for so many leases. */
+const idleLeases = 3;
+
+/**
+ * Fills an empty database with a copy of the database of another region (PROTOCOL §9). `libs/core/lifecycle/bootstrap-progress.ts` has
+ * the stages.
+ *
+ * It runs in every process of the region. The one that has stored the last step does the next one, and the others watch. If two do
+ * the same step, the database takes the first. A process holds one page in memory (INV-15).
+ */
+export class DatabaseBootstrap {
+  private readonly stopped = new Signal();
+  private state: 'idle' | 'running' | 'stopped' = 'idle';
+  /** The number of stored steps, and from when on this process may do the next one (monotonic clock). */
+  private turn = { steps: 0, fromMillis: -Infinity };
+  private problem: string | undefined;
+  private sourcesTried = 0;
+
+  constructor(private readonly parts: DatabaseBootstrapParts) {}
+
+  /**
+   * @param replaces see `BootstrapProgress`
+   * @returns `false` if the database stores events, or its bootstrap has begun
+   * @throws LogUnavailable
+   */
+  async begin(replaces?: readonly Actor[]): Promise<boolean> {
+    const hasBegun = await this.parts.target.begin(initialBootstrapProgress(replaces));
+    if (hasBegun) this.resume();
+    return hasBegun;
+  }
+
+  /** The bootstrap has begun. */
+  resume(): void {
+    if (this.state !== 'idle') return;
+    this.state = 'running';
+    this.parts.lifecycle.note({ kind: 'bootstrapping', bootstrap: {} });
+    void this.run();
+  }
+
+  /** Does not wait for a page that is on its way. */
+  stop(): void {
+    this.state = 'stopped';
+    this.stopped.notify();
+  }
+
+  private async run(): Promise<void> {
+    const { clock, telemetry, timing } = this.parts;
+    while (this.state === 'running') {
+      try {
+        if (await this.advance()) continue;
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        if (error.message !== this.problem)
+          telemetry.log('warn', 'a step of the bootstrap has failed', { error });
+        this.problem = error.message;
+      }
+      await this.stopped.wait(clock, timing.leaseMillis / 3);
+    }
+  }
+
+  /** @returns whether this process has stored a step */
+  private async advance(): Promise<boolean> {
+    const { clock, lifecycle, target, timing } = this.parts;
+    const stored = await target.read();
+    if (!stored) return this.restart();
+    const { steps, progress } = stored;
+    if (steps !== this.turn.steps) {
+      this.turn = { steps, fromMillis: clock.monotonicMillis() + idleLeases * timing.leaseMillis };
+      this.problem = undefined;
+    }
+    lifecycle.note({ kind: 'bootstrapping', bootstrap: { progress, problem: this.problem } });
+    if (clock.monotonicMillis() < this.turn.fromMillis) return false;
+    if (progress.stage.name === 'complete') return this.finish(steps, progress);
+    const step = await this.nextStep(progress, progress.stage);
+    if (this.state !== 'running' || !(await target.store(steps, step))) return false;
+    this.turn = { steps: steps + 1, fromMillis: -Infinity };
+    this.problem = undefined;
+    return true;
+  }
+
+  private async nextStep(
+    progress: BootstrapProgress,
+    stage: Exclude<BootstrapStage, { readonly name: 'complete' }>,
+  ): Promise<BootstrapStep> {
+    const { telemetry } = this.parts;
+    const region = progress.source === undefined ? await this.chooseSource() : regionOf(progress.source);
+    try {
+      if (stage.name === 'tables') return await this.copyTables(region, progress, stage);
+      if (stage.name === 'last-events' || stage.round < roundsWithoutSnapshot)
+        return await this.copyEvents(region, progress, stage);
+      const { id, rows } = await this.request(
+        region,
+        { kind: 'open-snapshot', ...this.of(progress) },
+        'snapshot',
+      );
+      const next = { name: 'last-events', snapshot: { id, rows }, shard: 0 } as const;
+      return { progress: { ...progress, stage: next }, discards: 'tables' };
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      const code = error instanceof OperatingError ? error.code : undefined;
+      if (code === 'not_found') {
+        telemetry.log('warn', 'the snapshot has ended, so the bootstrap takes another one', {
+          source: region,
+        });
+        return { progress: afterSnapshotEnded(progress) };
+      }
+      if (progress.source === undefined || (code !== 'database_replaced' && !(await this.isGone(region))))
+        throw new OperatingError('unavailable', `region '${region}': ${error.message}`, { cause: error });
+      telemetry.log('warn', 'the source is gone, so the bootstrap begins again', { source: progress.source });
+      return { progress: initialBootstrapProgress(progress.replaces), discards: 'all' };
+    }
+  }
+
+  private async copyEvents(
+    region: string,
+    progress: BootstrapProgress,
+    stage: EventStage,
+  ): Promise<BootstrapStep> {
+    const request = {
+      kind: 'bootstrap-events',
+      ...this.of(progress),
+      snapshot: stage.name === 'last-events' ? stage.snapshot.id : undefined,
+      heads: progress.heads,
+      fromShard: stage.shard,
+    } as const;
+    const page = await this.request(region, request, 'copied-events');
+    if (regionOf(page.source) !== region)
+      throw new OperatingError('invalid_request', `it has responded as ${page.source}`);
+    const events = page.parts.map(({ rows, proof }) => ({
+      rows,
+      proof: proof === undefined ? undefined : this.parts.hashing.fromBase64Url(proof),
+    }));
+    return { progress: afterEvents(progress, stage, page), events };
+  }
+
+  private async copyTables(
+    region: string,
+    progress: BootstrapProgress,
+    stage: Extract<BootstrapStage, { readonly name: 'tables' }>,
+  ): Promise<BootstrapStep> {
+    const { snapshot, after } = stage;
+    const request = { kind: 'bootstrap-tables', ...this.of(progress), snapshot: snapshot.id, after } as const;
+    for (let tables = ''; ;) {
+      const page = await this.request(region, { ...request, offset: tables.length }, 'copied-tables');
+      tables += page.rows;
+      if (page.isPartial) continue;
+      const next: BootstrapStage =
+        page.next === undefined
+          ? { name: 'complete' }
+          : { ...stage, after: page.next, rows: stage.rows + page.count };
+      return { progress: { ...progress, stage: next }, tables };
+    }
+  }
+
+  private async finish(steps: number, progress: BootstrapProgress): Promise<false> {
+    const { identity, target, telemetry } = this.parts;
+    const { source = '', replaces, events } = progress;
+    const close = { kind: 'close-snapshot', ...this.of(progress) } as const;
+    const [responses] = await Promise.all([
+      this.askAll(),
+      // Otherwise the snapshot ends by itself.
+      this.request(regionOf(source), close, 'snapshot-closed', questionMillisMax).catch(() => undefined),
+    ]);
+    // The statement of the operator is not about a database that has joined since.
+    const isStated = [...responses.values()]
+      .flatMap((response) => [...namedActors(response, this.parts)])
+      .every((actor) => regionOf(actor) !== identity.region || replaces?.includes(actor));
+    if (!(await target.finish(steps, isStated ? replaces : undefined))) return false;
+    telemetry.log('info', 'the database is bootstrapped; atoll verify compares it with all regions', {
+      source,
+      events,
+    });
+    return this.restart();
+  }
+
+  private restart(): false {
+    if (this.state === 'running') this.parts.restart();
+    this.stop();
+    return false;
+  }
+
+  /**
+   * A region that has joined, if there is one. Otherwise the one that has compacted most: after a restore of all other regions, they
+   * join only together with this one. Each call tries another one.
+   *
+   * @throws OperatingError unavailable
+   */
+  private async chooseSource(): Promise<string> {
+    const responses = await this.askAll();
+    const running = [...responses].filter(([, { isStopped }]) => isStopped !== true);
+    const joined = running.filter(([, { isJoining }]) => isJoining !== true);
+    const compactedMost = Math.max(1, ...[...responses.values()].map(countCompacted));
+    const usable =
+      joined.length > 0 ? joined : running.filter(([, one]) => countCompacted(one) === compactedMost);
+    const region = usable.map(([name]) => name).sort()[this.sourcesTried % usable.length];
+    this.sourcesTried += 1;
+    if (region !== undefined) return region;
+    throw new OperatingError(
+      'unavailable',
+      'the regions that have the data are silent or have stopped. Start one, or let it join',
+    );
+  }
+
+  /** Whether the source will not return. The join waits for any other region anyway. */
+  private async isGone(region: string): Promise<boolean> {
+    if (!this.parts.regions.includes(region)) return true;
+    const responses = await this.askAll();
+    if (responses.size === 0 || responses.has(region)) return false;
+    return [...responses.values()].every((response) => hasRemoved(response, region));
+  }
+
+  private askAll(): Promise<DatabaseResponses> {
+    return askAboutDatabases(this.parts.requests, this.parts.regions, questionMillisMax);
+  }
+
+  /** What each request says about the bootstrap. */
+  private of({ source }: BootstrapProgress) {
+    return { format: this.parts.format, source };
+  }
+
+  private request<Kind extends Response['kind']>(
+    region: string,
+    request: Request,
+    kind: Kind,
+    millisMax = pageMillisMax,
+  ) {
+    return this.parts.requests.one(region, request, { kind, millisMax });
+  }
+}
+
+function countCompacted({ compacted = [] }: DatabaseResponse): number {
+  return compacted.reduce((sum, { seq }) => sum + seq, 0);
+}

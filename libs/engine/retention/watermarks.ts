@@ -1,0 +1,74 @@
+import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
+import type { Watermark, OwnedShard } from '../ports/retention-log.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { storedVector, type ShardState } from '../shard/shard-state.js';
+
+/** Which events a base snapshot may contain, and which ones it considers. */
+export interface CompactionTarget {
+  /** A watermark, or a part of one. */
+  readonly upTo: VersionVector;
+  /** The watermark after it. It has all events that are concurrent with `upTo`. */
+  readonly next: VersionVector;
+}
+
+export function ownerOf({ shard, fence }: ShardState): OwnedShard {
+  return { shard, ownerEpoch: fence.ownerEpoch };
+}
+
+/**
+ * The clock of retention (PROTOCOL §16). It advances only while events become stable, so it stands still while a region is away.
+ * Every shard has watermarks, also if no type has `historyDays`.
+ */
+export class Watermarks {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly stable: (shard: number) => VersionVector,
+  ) {}
+
+  /** Adds a watermark if it is time for one. @returns the newest watermark, if it is not stable in time @throws LogUnavailable */
+  async advance(state: ShardState): Promise<Watermark | undefined> {
+    const { log, clock, timing, userTypes } = this.context;
+    const [newest] = await log.watermarks(state.shard, [0]);
+    const createdMillis = clock.wallMillis();
+    // A watermark of a clock that was ahead must not stop the following ones.
+    if (newest && Math.abs(createdMillis - newest.createdMillis) < timing.watermarkMillis) return undefined;
+    if (!covers(this.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
+    const days = Math.max(
+      historyDaysMin,
+      ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays),
+    );
+    await log.addWatermark(
+      ownerOf(state),
+      { cursors: storedVector(state), createdMillis },
+      this.watermarksIn(days) + 1,
+    );
+    return undefined;
+  }
+
+  /**
+   * The events that are so many days old.
+   *
+   * @returns `undefined` if the shard has no such watermark, or a region has not confirmed it: one that joins may still fetch these events
+   * @throws LogUnavailable
+   */
+  target(shard: number, days: number): Promise<CompactionTarget | undefined> {
+    return this.pair(shard, this.watermarksIn(days));
+  }
+
+  /** As `target`, one watermark earlier. So also the events that are concurrent with `upTo` are old enough. */
+  earlierTarget(shard: number, days: number): Promise<CompactionTarget | undefined> {
+    return this.pair(shard, this.watermarksIn(days) + 1);
+  }
+
+  private async pair(shard: number, age: number): Promise<CompactionTarget | undefined> {
+    const [watermark, next] = await this.context.log.watermarks(shard, [age, age - 1]);
+    if (!watermark || !next || !covers(this.stable(shard), next.cursors)) return undefined;
+    return { upTo: watermark.cursors, next: next.cursors };
+  }
+
+  private watermarksIn(days: number): number {
+    const { historyDayMillis, watermarkMillis } = this.context.timing;
+    return Math.ceil((days * historyDayMillis) / watermarkMillis);
+  }
+}

@@ -1,0 +1,50 @@
+import { OperatingError } from '@atoll/core/errors.js';
+import type { Heartbeat, ProtocolRange } from '../ports/peers.js';
+import type { RegionPorts } from '../ports/region-ports.js';
+
+/**
+ * Raise `version` when regions have to behave differently, and `oldest` when this build no longer works with the builds before.
+ * `docs/operating/upgrades.md` has both numbers.
+ */
+export const ownProtocol: ProtocolRange = { version: 1, oldest: 1 };
+
+/** The processes of a region may run different builds. A rejection ends when the rejected ones have been silent for so long. */
+const rejectionMillis = 3_000;
+
+/** Decides by their heartbeats with which regions this process works. It treats the others as unreachable (PROTOCOL §12). */
+export class ProtocolVersions {
+  private readonly rejections = new Map<string, { readonly reason: string; readonly atMillis: number }>();
+
+  constructor(
+    readonly own: ProtocolRange,
+    private readonly parts: Pick<RegionPorts, 'clock' | 'telemetry'> & { readonly region: string },
+  ) {}
+
+  heartbeatReceived({ region, protocol = { version: 1, oldest: 1 } }: Heartbeat): void {
+    const { clock, telemetry } = this.parts;
+    const atMillis = clock.monotonicMillis();
+    const before = this.rejections.get(region);
+    if (protocol.version >= this.own.oldest && this.own.version >= protocol.oldest) {
+      if (before && atMillis - before.atMillis >= rejectionMillis) this.rejections.delete(region);
+      return;
+    }
+    const reason = `${describe(this.parts.region, this.own)}, but ${describe(region, protocol)}`;
+    if (!before) telemetry.log('error', 'a region runs an incompatible version of Atoll', { region, reason });
+    this.rejections.set(region, { reason, atMillis });
+  }
+
+  /** Why this process does not work with the region; `undefined` if it does. */
+  rejectionOf(region: string): string | undefined {
+    return this.rejections.get(region)?.reason;
+  }
+
+  /** @throws OperatingError unavailable */
+  checkCompatible(region: string): void {
+    const reason = this.rejectionOf(region);
+    if (reason !== undefined) throw new OperatingError('unavailable', reason);
+  }
+}
+
+function describe(region: string, { version, oldest }: ProtocolRange): string {
+  return `${region} has protocol version ${version} and needs at least ${oldest}`;
+}

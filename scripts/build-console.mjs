@@ -1,0 +1,53 @@
+import { cp, readdir, readFile, writeFile } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import { gzipSync } from 'node:zlib';
+import { licences } from './licences.mjs';
+import { root } from './node.mjs';
+
+/** Scripts and styles together, as a browser receives them. */
+const bytesMax = 60 * 1024;
+/** The runbooks, which the console loads when it shows one. */
+const runbookBytesMax = 14 * 1024;
+
+/** Bundles the compiled screens of the console to where the `atoll` CLI serves them. */
+export async function buildConsole() {
+  const { rolldown } = await import('rolldown');
+  const from = join(root, 'apps', 'console');
+  const to = join(root, 'apps', 'cli', 'dist', 'web');
+  const bundle = await rolldown({
+    input: join(from, 'dist', 'main.js'),
+    platform: 'browser',
+    plugins: [licences()],
+  });
+  await bundle.write({ file: join(to, 'console.js'), codeSplitting: false, minify: true });
+  await bundle.close();
+  for (const file of ['index.html', 'console.css']) await cp(join(from, file), join(to, file));
+  const runbooks = await readRunbooks(await readFile(join(to, 'console.js'), 'utf8'));
+  await writeFile(join(to, 'runbooks.json'), JSON.stringify(runbooks));
+  await checkSize(to, ['console.js', 'console.css'], bytesMax);
+  await checkSize(to, ['runbooks.json'], runbookBytesMax);
+}
+
+/** The text of each runbook that the script names, or that one of these links to, by the name of its file without `.md`. */
+async function readRunbooks(script) {
+  const folder = join(root, 'docs', 'operating', 'runbooks');
+  const all = (await readdir(folder))
+    .map((file) => basename(file, '.md'))
+    .filter((name) => name !== 'README');
+  const needed = new Set(all.sort().filter((name) => script.includes(name)));
+  const texts = {};
+  for (const name of needed) {
+    texts[name] = await readFile(join(folder, `${name}.md`), 'utf8');
+    for (const other of all) if (texts[name].includes(`(${other}.md`)) needed.add(other);
+  }
+  return texts;
+}
+
+async function checkSize(folder, files, max) {
+  let bytes = 0;
+  for (const file of files) bytes += gzipSync(await readFile(join(folder, file))).length;
+  if (bytes <= max) return;
+  throw new Error(
+    `${files.join(' and ')} of the console have ${bytes} bytes compressed, and may have ${max}`,
+  );
+}

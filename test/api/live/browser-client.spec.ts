@@ -1,0 +1,644 @@
+import { describe, expect, expectTypeOf, it, onTestFinished, vi } from 'vitest';
+import * as Y from 'yjs';
+import {
+  createLive,
+  createMemoryStore,
+  type EntityRecord,
+  type Environment,
+  type SyncRequest,
+  type TabMessage,
+  type WatchRequest,
+} from '@atoll/client/internal';
+import { createRegionClient, eraseEntity } from '@atoll/client/admin';
+import { connectLive, type LiveState, type Subscribable } from '@atoll/client/live';
+import { liveText } from '@atoll/client/live-text';
+import type { LiveRules } from '@atoll/nestjs';
+import { LiveService } from '@atoll/nestjs/internal';
+import { useTwoRegions } from '../two-regions.js';
+import { like, liveSchema, type LiveSchema } from './live-schema.js';
+import { startBrowserService } from './browser-service.js';
+
+const { doors, client } = useTwoRegions(liveSchema);
+/** A slow response on a busy machine must not cause a failover. */
+const steady = { connectMillis: 30_000 };
+const items = () => client('us', steady).session().item;
+const stored = async (id: string) => (await items().read(id)).value;
+const allow = () => true;
+const allowAll = { read: allow, change: allow, delete: allow, query: allow };
+const set = <Field extends string, Value>(field: Field, value: Value) =>
+  ({ field, op: 'set', value }) as const;
+const keep = (...objects: readonly Subscribable<unknown>[]) =>
+  objects.forEach((one) => one.subscribe(() => {}));
+const reach = (object: Subscribable<{ readonly state: LiveState }>, state: LiveState) =>
+  expect.poll(() => object.current().state).toBe(state);
+
+/** The tabs of one user, with a real service. Their pauses are short. Timeouts never end, because the machine may be busy. */
+function startBrowser(rules: LiveRules<LiveSchema>['item'] = {}) {
+  const errors: unknown[] = [];
+  const service = new LiveService({ atoll: client('us', steady), report: (error) => errors.push(error) });
+  const caller = { user: 'ada', rules: { item: { ...allowAll, ...rules } } };
+  const tabs = new Set<{ onMessage?: (message: TabMessage) => void; onWake?: () => void }>();
+  const locks = new Map<string, Promise<void>>();
+  const streams = new Map<{ end(): void }, WatchRequest>();
+  let isOnline = true;
+  const browser = {
+    store: createMemoryStore(),
+    requests: [] as SyncRequest[],
+    streams,
+    errors,
+    /** The tab gets a response after this has resolved. */
+    onResponse: (): unknown => undefined,
+    setOnline(value: boolean) {
+      isOnline = value;
+      for (const tab of tabs) tab.onWake?.();
+    },
+
+    /** Replaces parts of a stored record. */
+    alter: (id: string, change: (record: EntityRecord) => Partial<EntityRecord>) =>
+      browser.store.update(`item/${id}`, (record) => record && { ...record, ...change(record) }),
+    open({ isVisible = true } = {}) {
+      const tab: typeof tabs extends Set<infer Tab> ? Tab : never = {};
+      const environment: Environment = {
+        async sync(request) {
+          if (!isOnline) throw new TypeError('network error');
+          browser.requests.push(request);
+          const response = await service.sync(caller, request);
+          await browser.onResponse();
+          return response;
+        },
+        async watch(request, onEvent, signal) {
+          if (!isOnline) throw new TypeError('network error');
+          const stream = await service.watch(caller, request);
+          signal.addEventListener('abort', () => stream.end());
+          if (signal.aborted) stream.end();
+          streams.set(stream, request);
+          for await (const event of stream) onEvent(event);
+          streams.delete(stream);
+          return undefined;
+        },
+        store: browser.store,
+        async lock(name) {
+          const [earlier, { promise, resolve }] = [locks.get(name), Promise.withResolvers<void>()];
+          locks.set(name, promise);
+          await earlier;
+          return resolve;
+        },
+        broadcast: (message) => tabs.forEach((other) => other !== tab && other.onMessage?.(message)),
+        listen(onMessage, onWake) {
+          tabs.add(Object.assign(tab, { onMessage, onWake }));
+          return () => tabs.delete(tab);
+        },
+        isVisible: () => isVisible,
+        wallMillis: Date.now,
+        after(millis, callback) {
+          const timer =
+            millis >= 10_000 && millis % 10_000 === 0 ? undefined : setTimeout(callback, millis / 20);
+          return () => clearTimeout(timer);
+        },
+        random: Math.random,
+        report: (error) => errors.push(error),
+      };
+      const live = createLive<LiveSchema>(environment, 'ada');
+      onTestFinished(live.close);
+      return live;
+    },
+    /** A tab that has loaded the item, and is offline then. */
+    async openOffline(id: string) {
+      const live = browser.open();
+      const item = live.item(id);
+      keep(item);
+      await reach(item, 'fresh');
+      browser.setOnline(false);
+      await reach(item, 'offline');
+      return { live, item };
+    },
+    sentOperations: () =>
+      browser.requests.flatMap(({ changes }) => changes.map(({ operations }) => operations)),
+  };
+  onTestFinished(() => {
+    service.close();
+    expect(errors).toEqual([]);
+  });
+  return browser;
+}
+
+describe('a tab without IndexedDB and Web Locks', () => {
+  async function connect() {
+    const regions = { us: doors.us.url };
+    const { app, url } = await startBrowserService({
+      regions,
+      nearest: 'us',
+      ...steady,
+      rules: { item: allowAll },
+    });
+    const headers = async () => ({ cookie: 'user=ada' });
+    const live = connectLive<LiveSchema>({ url: `${url}/live/`, user: 'ada', headers });
+    onTestFinished(async () => {
+      live.close();
+      await app.close();
+    });
+    return live;
+  }
+
+  it('saves changes from memory, and says that they are not durable', async () => {
+    const live = await connect();
+    live.item('memory').change(like);
+    const { session } = await live.item('memory').saved();
+    expect((await client('eu', steady).session({ token: session }).item.read('memory')).value?.likes).toBe(1);
+    expect(live.current()).toEqual({ state: 'fresh', pending: 0, rejections: [], isDurable: false });
+  });
+
+  it('rejects a change that is too large for the service, and saves those around it', async () => {
+    const item = (await connect()).item('large');
+    for (const change of [like, set('any', 'x'.repeat(200_000)), like]) item.change(change);
+    expect((await item.saved()).rejections).toMatchObject([{ code: 'too_large', isUndecided: false }]);
+    expect(await stored('large')).toMatchObject({ likes: 2, any: null });
+  });
+
+  it('renders on a server without a request or a timer', async () => {
+    const [requests, timers] = [vi.spyOn(globalThis, 'fetch'), vi.spyOn(globalThis, 'setTimeout')];
+    onTestFinished(() => void vi.restoreAllMocks());
+    const live = connectLive<LiveSchema>({ url: '/live', user: 'ada' });
+    const list = () => live.item.list('byList', { where: { list: 'a' } });
+    const render = () =>
+      [live, live.item('1'), list(), liveText(live.item('1'), 'body')].map(({ current }) => current());
+    const snapshots = render();
+    expect(snapshots.map(({ state }) => state)).toEqual(Array(4).fill('loading'));
+    render().forEach((snapshot, at) => expect(snapshot).toBe(snapshots[at]));
+    await live.saved();
+    expect([requests.mock.calls, timers.mock.calls]).toEqual([[], []]);
+  });
+});
+
+describe('a change', () => {
+  it('is typed by the schema, and throws if it is not JSON of operations', () => {
+    const live = startBrowser().open();
+    const item = live.item('invalid');
+    expectTypeOf(item.current().value?.likes).toEqualTypeOf<number | undefined>();
+    const calls = [
+      // @ts-expect-error an operation has a field
+      () => item.change({ op: 'increment', by: 1 }),
+      // @ts-expect-error a counter has no such type
+      () => item.change({ ...like, by: 1n }),
+      () => item.change(set('any', NaN)),
+      () => item.change([undefined as never]),
+      () => live.item(undefined as never),
+      () => live.item.list('byList', { where: { list: 'a' }, limit: Infinity }),
+      () => liveText({ ...item } as typeof item, 'body'),
+      () => connectLive({ url: '/live', user: '' }),
+    ];
+    for (const call of calls) expect(call).toThrow(expect.objectContaining({ code: 'invalid_request' }));
+    expect(item.current().pending).toBe(0);
+  });
+
+  it('throws when 1 000 are pending, which are then sent 100 at a time, and of which the last 100 are kept', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('many');
+    for (let count = 0; count < 1_000; count += 1) item.change(like);
+    expect(() => item.change(like)).toThrow(expect.objectContaining({ code: 'overloaded' }));
+    expect(item.current()).toMatchObject({ value: { likes: 1_000 }, pending: 1_000 });
+    browser.requests.length = 0;
+    item.subscribe(() => item.current().pending < 900 && browser.setOnline(false));
+    browser.setOnline(true);
+    await expect.poll(() => item.current().pending).toBeLessThan(900);
+    expect(browser.requests[0]?.changes).toHaveLength(100);
+    const { pending, value } = item.current();
+    expect([value?.likes, (await stored('many'))?.likes]).toEqual([1_000, 1_000 - pending]);
+    expect((await browser.store.readAll())[0]?.changes).toHaveLength(pending + 100);
+  });
+
+  it('shares a request with others up to 64 KiB', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('wide');
+    for (const length of [10_000, 10_000, 10_000, 30_000, 1])
+      item.change([like, set('any', '€'.repeat(length))]);
+    browser.setOnline(true);
+    await item.saved();
+    expect(browser.requests.map(({ changes }) => changes.length).filter(Boolean)).toEqual([2, 1, 1, 1]);
+  });
+
+  it('is merged with a waiting write of its field, but not across a change of another kind', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('film');
+    const raise = (value: number) => ({ field: 'best', op: 'raise', value }) as const;
+    const lower = (value: number) => ({ field: 'least', op: 'lower', value }) as const;
+    for (let second = 1; second <= 1_200; second += 1)
+      for (const change of [set('any', second), raise(second % 500), lower(second % 500)])
+        item.change(change);
+    item.change(like);
+    item.change(set('any', 'end'));
+    browser.setOnline(true);
+    await item.saved();
+    const merged = [set('any', 1_200), raise(499), lower(0), like, set('any', 'end')];
+    expect(browser.sentOperations()).toEqual(merged.map((operation) => [operation]));
+  });
+
+  it('is not merged with one that was sent', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('sent');
+    item.change(set('any', 1));
+    browser.onResponse = () => {
+      browser.onResponse = () => undefined;
+      item.change(set('any', 2));
+    };
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(await stored('sent')).toMatchObject({ any: 2 });
+  });
+
+  it('replaces the multi-value writes of its own tab, also if they were made before the first response', async () => {
+    await items().change('first', set('slot', 'unseen'));
+    const item = startBrowser().open().item('first');
+    for (const change of [set('slot', 'a'), like, set('slot', 'b')]) item.change(change);
+    await item.saved();
+    expect((await stored('first'))?.slot).toEqual({ siblings: expect.arrayContaining(['b', 'unseen']) });
+    item.change(set('slot', 'c'));
+    item.change(like);
+    item.change(set('slot', 'd'));
+    await item.saved();
+    expect(await stored('first')).toMatchObject({ slot: 'd' });
+  });
+
+  it('shows on a new entity while the tab is offline, if the tab knows the type', async () => {
+    const { live } = await startBrowser().openOffline('known');
+    live.item('new').change(like);
+    expect(live.item('new').current().value).toMatchObject({
+      likes: 1,
+      lines: {},
+      state: 'open',
+      list: null,
+    });
+  });
+
+  it('gets a new key after the retention only if no attempt can have stored it', async () => {
+    const browser = startBrowser();
+    const { item, live } = await browser.openOffline('expired');
+    item.change(like);
+    item.change(like);
+    live.close();
+    await expect.poll(async () => (await browser.store.readAll())[0]?.changes.length).toBe(2);
+    const oldKey = (at: number) => `us.00000000-0001-7000-8000-00000000000${at}`;
+    await browser.alter('expired', ({ changes }) => ({
+      changes: changes.map((change, at) => ({ ...change, key: oldKey(at), tries: 1 - at })),
+    }));
+    browser.setOnline(true);
+    const { rejections } = await browser.open().item('expired').saved();
+    expect(rejections).toMatchObject([{ code: 'mutation_expired', isUndecided: true, operations: [like] }]);
+    expect(await stored('expired')).toMatchObject({ likes: 1 });
+  });
+});
+
+describe('a tab that has seen a version which was lost with a database', () => {
+  /** Opens a tab whose record has a splice of such a version. */
+  async function openAfterLoss(id: string) {
+    await items().change(id, { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'kept' });
+    const browser = startBrowser();
+    const first = browser.open();
+    keep(liveText(first.item(id), 'body'));
+    await reach(liveText(first.item(id), 'body'), 'fresh');
+    first.close();
+    await browser.alter(id, ({ seen: before, texts: { body } }) => {
+      const doc = new Y.Doc();
+      Y.applyUpdate(doc, Buffer.from(body!.document, 'base64'));
+      doc.clientID = 2 ** 40;
+      doc.getText('text').insert(4, ' lost');
+      const document = Buffer.from(Y.encodeStateAsUpdate(doc)).toString('base64');
+      const seen = { ...before, 'ap~1': 1 };
+      return { seen, after: seen, texts: { body: { ...body!, document, seen } } };
+    });
+    browser.setOnline(false);
+
+    const item = browser.open().item(id);
+    const note = liveText(item, 'body');
+    keep(item, note);
+    await expect.poll(() => note.current().text.toString()).toBe('kept lost');
+    return { browser, item, note };
+  }
+
+  it('saves a multi-value write, and loads the text of the region', async () => {
+    const { browser, item, note } = await openAfterLoss('lost-slot');
+    item.change(set('slot', 'a'));
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+    expect(note.current().text.toString()).toBe('kept');
+    expect(item.current()).toMatchObject({ value: { slot: 'a', body: 'kept' }, rejections: [] });
+  });
+
+  it('rejects what was typed beside lost text, and saves later changes', async () => {
+    const { browser, item, note } = await openAfterLoss('lost-text');
+    note.current().text.insert(9, '!');
+    item.change(like);
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+    expect(note.current().text.toString()).toBe('kept');
+    expect(item.current()).toMatchObject({ value: { likes: 1 }, rejections: [{ text: 'kept lost!' }] });
+  });
+});
+
+describe('a text', () => {
+  it('says whether the browser has it, also while the tab is offline', async () => {
+    await items().change('unloaded', { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'tea' });
+    const browser = startBrowser();
+    const note = liveText((await browser.openOffline('unloaded')).item, 'body');
+    keep(note);
+    const shown = () => [note.current().isLoaded, note.current().text.toString()];
+    expect(shown()).toEqual([false, '']);
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+    browser.setOnline(false);
+    await reach(note, 'offline');
+    expect(shown()).toEqual([true, 'tea']);
+  });
+
+  it('is not rejected at the first response that does not have what it follows', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('late');
+    const doc = new Y.Doc();
+    const updates: string[] = [];
+    doc.on('update', (update: Uint8Array) => updates.push(Buffer.from(update).toString('base64')));
+    for (const character of 'ba') doc.getText('text').insert(0, character);
+    const [first, second] = updates.map((update) => ({ field: 'body', op: 'update', update }) as const);
+    keep(liveText(item, 'body'));
+    item.change(second!);
+    browser.onResponse = () => {
+      browser.onResponse = () => undefined;
+      return items().change('late', first!);
+    };
+    browser.setOnline(true);
+    expect([(await item.saved()).rejections, (await stored('late'))?.body]).toEqual([[], 'ab']);
+  });
+
+  it('merges waiting edits, and takes a format back with the edits after it', async () => {
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('format');
+    const note = liveText(item, 'body');
+    keep(note);
+    const { text } = note.current();
+    for (const character of 'plain') text.insert(text.length, character);
+    expect(note.current().pending).toBe(1);
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+
+    text.format(0, 2, { bold: true });
+    text.insert(5, '!');
+    expect((await item.saved()).rejections).toMatchObject([{ code: 'invalid_value', text: 'plain!' }]);
+    note.current().text.insert(5, '?');
+    text.insert(0, 'old ');
+    expect((await item.saved()).rejections).toMatchObject([{}, { text: 'old plain!' }]);
+    expect([note.current().text.toString(), (await stored('format'))?.body]).toEqual(['plain?', 'plain?']);
+  });
+});
+
+describe('a tab', () => {
+  it('removes the value and rejects pending changes while the rule `read` rejects the entity', async () => {
+    let verdict: true | string = true;
+    await items().change('right', like);
+    const browser = startBrowser({ read: () => verdict });
+    const { item } = await browser.openOffline('right');
+    item.change(like);
+    verdict = 'Ask the owner.';
+    browser.setOnline(true);
+    await reach(item, 'denied');
+    expect(item.current()).toMatchObject({
+      value: undefined,
+      reason: verdict,
+      rejections: [{ reason: verdict }],
+    });
+    expect(await browser.store.readAll()).toMatchObject([{ value: undefined, changes: [] }]);
+    verdict = true;
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(item.current().value?.likes).toBe(1);
+  });
+
+  it('deletes the oldest of more than 1 000 records, unless it has pending changes or rejections', async () => {
+    const browser = startBrowser({ change: ({ id }) => id !== 'rejected' });
+    const first = browser.open();
+    first.item('rejected').change(like);
+    first.item('oldest').change(like);
+    await first.saved();
+    first.close();
+    const [record] = (await browser.store.readAll()).filter(({ id }) => id === 'oldest');
+    for (let count = 0; count < 998; count += 1)
+      await browser.store.update(`item/${count}`, () => ({
+        ...record!,
+        id: `${count}`,
+        usedMillis: 2 + count,
+      }));
+    await browser.alter('rejected', () => ({ usedMillis: 0 }));
+    await browser.alter('oldest', () => ({ usedMillis: 1 }));
+    browser.setOnline(false);
+    const live = browser.open();
+    await expect
+      .poll(() => live.current().rejections)
+      .toMatchObject([{ entity: { type: 'item', id: 'rejected' } }]);
+    live.item('newest').change(like);
+    const ids = async () => (await browser.store.readAll()).map(({ id }) => id);
+    await expect.poll(ids).not.toContain('oldest');
+    expect(await ids()).toHaveLength(1_000);
+    expect(await ids()).toEqual(expect.arrayContaining(['rejected', 'newest']));
+  });
+
+  it('forgets everything in all tabs at `clear`, also the response that is on its way', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('cleared');
+    const other = browser.open().item('cleared');
+    keep(other);
+    item.change(like);
+    const saved = item.saved();
+    const cleared = new Promise((resolve) => (browser.onResponse = () => live.clear().then(resolve)));
+    browser.setOnline(true);
+    await expect(saved).rejects.toMatchObject({ code: 'unavailable' });
+    await cleared;
+    browser.onResponse = () => undefined;
+    await expect.poll(() => browser.streams.size).toBe(0);
+    for (const one of [item, other])
+      expect(one.current()).toMatchObject({ state: 'denied', value: undefined, pending: 0 });
+    expect(await browser.store.readAll()).toEqual([]);
+    keep(item);
+    await reach(item, 'fresh');
+  });
+
+  it('sends the changes of a closed tab from a hidden one, which keeps no stream', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('hidden');
+    keep(browser.open({ isVisible: false }).item('hidden'));
+    item.change(like);
+    live.close();
+    expect(() => item.change(like)).toThrow(expect.objectContaining({ code: 'invalid_request' }));
+    let open: number | undefined;
+    browser.onResponse = () => (open = browser.streams.size);
+    browser.setOnline(true);
+    await expect.poll(async () => [(await stored('hidden'))?.likes, open]).toEqual([1, 0]);
+  });
+
+  it('follows more entities than one stream can have', async () => {
+    const live = startBrowser().open();
+    const objects = Array.from({ length: 101 }, (_, at) => live.item(`turn-${at}`));
+    keep(...objects);
+    await reach(live, 'fresh');
+    for (const id of ['turn-0', 'turn-99']) await items().change(id, like);
+    await expect.poll(() => objects.filter((one) => one.current().value?.likes === 1).length).toBe(2);
+  });
+
+  it('keeps a change while the store fails, and continues after an error of a listener', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('full');
+    const [full, bug] = [new Error('the disk is full'), new Error('a bug in a listener')];
+    const update = vi.spyOn(browser.store, 'update').mockRejectedValue(full);
+    const stop = item.subscribe(() => {
+      stop();
+      throw bug;
+    });
+    item.change(like);
+    await expect.poll(() => new Set(browser.errors)).toEqual(new Set([bug, full]));
+    expect(live.current().pending).toBe(1);
+    update.mockRestore();
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(await stored('full')).toMatchObject({ likes: 1 });
+    browser.errors.length = 0;
+  });
+});
+
+describe('a list', () => {
+  it('shows a change of a row at once and only once, and leaves out a deleted row', async () => {
+    for (const id of ['row-1', 'row-2', 'row-3']) await items().change(id, [set('list', 'rows'), like]);
+    const browser = startBrowser();
+    const live = browser.open();
+    const list = live.item.list('byList', { where: { list: 'rows' }, limit: 2 });
+    const likes = () => list.current().rows.map(({ value }) => value.likes);
+    keep(list);
+    await reach(list, 'fresh');
+    expect([likes(), list.current().hasMore]).toEqual([[1, 1], true]);
+
+    const shown = new Set<number | undefined>();
+    list.subscribe(() => shown.add(likes()[0]));
+    const untouched = list.current().rows[1];
+    // The list has the change before the tab has its response.
+    browser.onResponse = async () => {
+      list.loadMore();
+      await expect.poll(likes).toHaveLength(3);
+    };
+    live.item('row-1').change(like);
+    expect(list.current()).toMatchObject({ state: 'syncing', rows: [{ pending: 1 }, {}] });
+    await reach(list, 'fresh');
+    expect([shown, likes()]).toEqual([new Set([2]), [2, 1, 1]]);
+    expect(list.current().rows[1]).toBe(untouched);
+
+    browser.onResponse = () => undefined;
+    live.item('row-2').delete();
+    expect(likes()).toEqual([2, 1]);
+    await reach(list, 'fresh');
+    expect(likes()).toEqual([2, 1]);
+  });
+
+  it('does not go back from a row to an older response', async () => {
+    await items().change('race', set('list', 'race'));
+    const browser = startBrowser();
+    const live = browser.open();
+    const [item, list] = [live.item('race'), live.item.list('byList', { where: { list: 'race' } })];
+    const shown = new Set<number | undefined>();
+    browser.onResponse = async () => {
+      browser.onResponse = () => undefined;
+      await items().change('race', like);
+      await expect.poll(() => list.current().rows[0]?.value.likes).toBe(1);
+      item.subscribe(() => shown.add(item.current().value?.likes));
+      item.change(like);
+    };
+    keep(item, list);
+    await reach(item, 'fresh');
+    expect(shown).toEqual(new Set([2]));
+  });
+
+  it('is not fresh after it was offline, until the new stream has sent its rows', async () => {
+    const { promise: isAllowed, resolve: answer } = Promise.withResolvers<boolean>();
+    const browser = startBrowser({ read: ({ id }) => id !== 'missed' || isAllowed });
+    const live = browser.open();
+    const [item, list] = [live.item('beside'), live.item.list('byList', { where: { list: 'missed' } })];
+    keep(item, list);
+    await reach(list, 'fresh');
+    browser.setOnline(false);
+    await reach(list, 'offline');
+    await items().change('missed', set('list', 'missed'));
+    browser.setOnline(true);
+    await reach(item, 'fresh');
+    expect(list.current()).toMatchObject({ state: 'syncing', rows: [] });
+    answer(true);
+    await reach(list, 'fresh');
+    expect(list.current().rows).toMatchObject([{ id: 'missed' }]);
+  });
+
+  it('is denied with the reason of the rule', async () => {
+    const live = startBrowser({ query: () => 'Not yours.' }).open();
+    const list = live.item.list('byList', { where: { list: 'other' } });
+    keep(list);
+    await reach(list, 'denied');
+    expect(list.current()).toMatchObject({ rows: [], reason: 'Not yours.' });
+  });
+});
+
+describe('an erased entity', () => {
+  async function erase(id: string): Promise<void> {
+    const us = createRegionClient({ region: 'us', url: doors.us.url });
+    onTestFinished(() => us.close());
+    await eraseEntity(us, { type: 'item', id, reason: 'test', dryRun: false });
+  }
+  async function recordOf(browser: ReturnType<typeof startBrowser>, id: string): Promise<string> {
+    let kept = '';
+    await browser.alter(id, (record) => ((kept = JSON.stringify(record)), {}));
+    expect(kept).toContain(id);
+    return kept;
+  }
+
+  it('leaves a tab that was offline, with one rejection in place of its changes', async () => {
+    await items().create('erased', [set('list', 'Maria')]);
+    const browser = startBrowser();
+    const { item } = await browser.openOffline('erased');
+    const body = liveText(item, 'body');
+    keep(body);
+    item.change([set('list', 'Maria Lindqvist')]);
+    body.current().text.insert(0, 'Maria');
+    const saved = item.saved();
+    await erase('erased');
+    browser.setOnline(true);
+    expect((await saved).rejections).toMatchObject([{ code: 'erased', operations: [] }]);
+    await expect.poll(() => item.current()).toMatchObject({ state: 'fresh', value: null, pending: 0 });
+    expect([await stored('erased'), body.current().text.toString()]).toEqual([null, '']);
+    expect(await recordOf(browser, 'erased')).not.toContain('Maria');
+  });
+
+  it('leaves a tab whose first response was on its way', async () => {
+    const browser = startBrowser();
+    const live = browser.open();
+    keep(live.item('described'));
+    await reach(live.item('described'), 'fresh');
+    browser.onResponse = async () => {
+      if (browser.sentOperations().length === 0) return;
+      browser.onResponse = () => undefined;
+      await erase('unanswered');
+      throw new TypeError('network error');
+    };
+    const item = live.item('unanswered');
+    item.change([set('list', 'Maria')]);
+    expect((await item.saved()).rejections).toMatchObject([{ code: 'erased' }]);
+    expect(await recordOf(browser, 'unanswered')).not.toContain('Maria');
+  });
+
+  it('leaves a tab that continues from a row of a list', async () => {
+    const browser = startBrowser();
+    const live = browser.open();
+    const item = live.item('again');
+    item.change([set('list', 'Maria')]);
+    await item.saved();
+    await erase('again');
+    await items().change('again', set('list', 'again'));
+    const list = live.item.list('byList', { where: { list: 'again' } });
+    keep(list);
+    await reach(list, 'fresh');
+    item.change(like);
+    expect((await item.saved()).rejections).toEqual([]);
+    expect(await stored('again')).toMatchObject({ likes: 1 });
+    expect(await recordOf(browser, 'again')).not.toContain('Maria');
+  });
+});

@@ -1,0 +1,50 @@
+import { z } from 'zod';
+import type { FieldOperation } from '@atoll/api/types.js';
+import { newMutationId } from '@atoll/client';
+import type { SyncChange } from '@atoll/client/internal';
+import {
+  addWinsMap,
+  addWinsSet,
+  boundedCounter,
+  counter,
+  defineAtoll,
+  entity,
+  flag,
+  lastWriterWins,
+  maxRegister,
+  minRegister,
+  multiValue,
+  orderedStatus,
+  text,
+} from '@atoll/schema';
+
+/** `item` has every built-in operation. The services of the tests have no rules for `secret`. */
+export const liveSchema = defineAtoll({
+  entities: {
+    item: entity({
+      fields: {
+        list: lastWriterWins(z.string()),
+        any: lastWriterWins(),
+        slot: multiValue(z.string()),
+        likes: counter(),
+        tags: addWinsSet(),
+        gift: flag({ concurrent: 'enable-wins' }),
+        best: maxRegister(),
+        least: minRegister(),
+        state: orderedStatus(['open', 'paid']),
+        lines: addWinsMap(counter()),
+        body: text(),
+        units: boundedCounter({ min: 0 }),
+      },
+      indexes: { byList: { by: ['list'] } },
+    }),
+    secret: entity({ fields: { code: lastWriterWins(z.string()) }, indexes: { byCode: { by: ['code'] } } }),
+  },
+});
+export type LiveSchema = typeof liveSchema;
+
+export const like = { field: 'likes', op: 'increment', by: 1 } as const;
+
+export function update(...operations: readonly unknown[]): SyncChange {
+  return { key: newMutationId('us'), kind: 'update', operations: operations as readonly FieldOperation[] };
+}

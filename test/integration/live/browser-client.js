@@ -1,0 +1,73 @@
+/** The browser client of browsers.scenario.spec.ts. Its address says who uses it and what it shows: `?user=ada&cart=1&note=2&list=a&list=b`. */
+import { EditorView } from '@codemirror/view';
+import { yCollab } from 'y-codemirror.next';
+import { connectLive } from '@atoll/client/live';
+import { liveText } from '@atoll/client/live-text';
+
+const parameters = new URLSearchParams(location.search);
+const live = connectLive({ url: '/live', user: parameters.get('user') });
+
+function append(tag, properties) {
+  return document.body.appendChild(Object.assign(document.createElement(tag), properties));
+}
+
+/** Shows what `describe` makes of each snapshot, as JSON. `screens` has all that the tab has shown. */
+function show(id, source, describe) {
+  const output = append('output', { id, screens: [] });
+  const render = () => {
+    const screen = describe(source.current());
+    output.screens.push(screen);
+    output.textContent = JSON.stringify(screen);
+  };
+  source.subscribe(render);
+  render();
+}
+
+if (parameters.has('cart')) {
+  const cart = live.cart(parameters.get('cart'));
+  const button = (textContent, operation) =>
+    append('button', { id: textContent, textContent, onclick: () => cart.change(operation) });
+  button('Add tea', { field: 'teas', op: 'increment', by: 1 });
+  button('Enter coupon', { field: 'coupon', op: 'set', value: 'FREE' });
+  show('cart', cart, ({ value, state, pending, rejections }) => ({
+    teas: value?.teas ?? 0,
+    coupon: value?.coupon ?? null,
+    state,
+    pending,
+    reasons: rejections.map(({ reason }) => reason),
+  }));
+}
+
+for (const list of parameters.getAll('list')) {
+  const onclick = () => live.task('task').change({ field: 'list', op: 'set', value: list });
+  append('button', { id: `Move to ${list}`, textContent: `Move to ${list}`, onclick });
+  const tasks = live.task.list('byList', { where: { list } });
+  show(list, tasks, ({ rows, state }) => ({ ids: rows.map(({ id }) => id), state }));
+}
+
+if (parameters.has('note')) {
+  let bound;
+  let editor;
+  show(
+    'note',
+    liveText(live.note(parameters.get('note')), 'body'),
+    ({ text, state, pending, rejections }) => {
+      if (text !== bound) {
+        bound = text;
+        editor?.destroy();
+        editor = new EditorView({
+          doc: text.toString(),
+          extensions: [yCollab(text, null)],
+          parent: document.body,
+        });
+      }
+      return { state, pending, rejections: rejections.length };
+    },
+  );
+  // The editor has elements only for the visible part of its text.
+  window.editorText = () => editor.state.doc.toString();
+  window.focusEnd = () => {
+    editor.dispatch({ selection: { anchor: editor.state.doc.length } });
+    editor.focus();
+  };
+}

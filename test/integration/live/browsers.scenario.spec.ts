@@ -1,0 +1,292 @@
+import type { Browser, BrowserContext, Page } from 'playwright-core';
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  inject,
+  it,
+  onTestFinished,
+} from 'vitest';
+import { compiledModule } from '../../paths.js';
+import { launchChromium } from '../console-browser.js';
+import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
+import { bundleBrowserClient, Site } from './site.js';
+
+const names = ['us', 'eu'] as const;
+type Region = (typeof names)[number];
+const buildMillisMax = 300_000;
+/** For anything that a tab waits for, on a busy machine. */
+const waitMillisMax = 100_000;
+
+let regions: FaultHarness;
+let html: string;
+let sites: Record<Region, Site>;
+let browser: Browser | undefined;
+let pageErrors: string[];
+
+beforeAll(async () => {
+  const schema = compiledModule('integration/live/schema.js');
+  regions = await openFaultHarness(inject('devStack'), { regions: names, schema });
+  html = await bundleBrowserClient();
+}, buildMillisMax);
+afterAll(async () => {
+  await browser?.close();
+  await regions?.close();
+});
+beforeEach(async (context) => {
+  pageErrors = [];
+  sites = { us: new Site(html), eu: new Site(html) };
+  browser ??= await launchChromium(context);
+  for (const name of names) await sites[name].start(name, { us: regions.url('us'), eu: regions.url('eu') });
+});
+afterEach(async () => {
+  for (const device of browser?.contexts() ?? []) await device.close();
+  await Promise.all(names.map((name) => sites[name].close()));
+  await regions.heal();
+  expect([...pageErrors, ...sites.us.errors, ...sites.eu.errors]).toEqual([]);
+});
+
+/** A browser profile with its own cookies, storage and connections, which uses the service beside one region. */
+class Device {
+  private constructor(
+    readonly context: BrowserContext,
+    private readonly site: Site,
+    private user: string,
+  ) {}
+
+  static async of(user: string, region: Region): Promise<Device> {
+    const context = await browser!.newContext();
+    context.setDefaultTimeout(waitMillisMax);
+    context.on('weberror', (error) => pageErrors.push(String(error.error())));
+    const device = new Device(context, sites[region], user);
+    await device.signIn(user);
+    return device;
+  }
+
+  async signIn(user: string): Promise<void> {
+    this.user = user;
+    await this.context.addCookies([{ name: 'user', value: user, url: this.site.url }]);
+  }
+
+  /** Resolves when everything that the new tab shows has this state. */
+  async open(parameters: string, state = 'fresh'): Promise<Page> {
+    const page = await this.context.newPage();
+    await page.goto(`${this.site.url}/?user=${this.user}&${parameters}`);
+    const states = `[...new Set([...document.querySelectorAll('output')].map(({ screens }) => screens.at(-1).state))]`;
+    await expect.poll(() => page.evaluate(states)).toEqual([state]);
+    return page;
+  }
+}
+
+/** The same address for Ada in us, and for Bob in eu. */
+async function openBoth(parameters: string) {
+  const [device, other] = [await Device.of('ada', 'us'), await Device.of('bob', 'eu')];
+  const [ada, bob] = await Promise.all([device.open(parameters), other.open(parameters)]);
+  return { device, ada, bob };
+}
+
+async function shows(page: Page, expected: object, id = 'cart'): Promise<void> {
+  const shown = `JSON.parse(document.getElementById('${id}').textContent)`;
+  await expect.poll(() => page.evaluate(shown)).toMatchObject(expected);
+}
+
+/** Each number of teas that the tab has shown since it was loaded, in order. */
+async function teasShown(page: Page): Promise<readonly number[]> {
+  const all = await page.evaluate<number[]>(
+    `document.querySelector('#cart').screens.map(({ teas }) => teas)`,
+  );
+  return all.filter((teas, index) => teas !== all[index - 1]);
+}
+
+const click = (page: Page, name: string, times = 1) =>
+  page.evaluate(`for (let left = ${times}; left > 0; left -= 1) document.getElementById('${name}').click()`);
+
+const teasIn = async (region: Region, id: string) =>
+  (await regions.client(region).read({ type: 'cart', id })).value?.teas ?? 0;
+
+/** Playwright keeps every tab visible. */
+const hide = (page: Page) =>
+  page.evaluate(`{
+    Object.defineProperty(document, 'visibilityState', { value: 'hidden' });
+    document.dispatchEvent(new Event('visibilitychange'));
+  }`);
+
+describe('browsers in two regions', () => {
+  it('show a change before its response, and take a rejected one back with a reason that outlasts a reload', async () => {
+    const { ada, bob } = await openBoth('cart=held');
+    let release = sites.us.holdResponses();
+    onTestFinished(() => release());
+    await click(ada, 'Add tea');
+    await shows(bob, { teas: 1 });
+    await shows(ada, { teas: 1, pending: 1, state: 'syncing' });
+    release();
+    await shows(ada, { teas: 1, pending: 0, state: 'fresh' });
+    expect(await teasShown(ada)).toEqual([0, 1]);
+
+    release = sites.us.holdResponses();
+    await click(ada, 'Enter coupon');
+    await shows(ada, { coupon: 'FREE', pending: 1, reasons: [] });
+    release();
+    const rejected = { teas: 1, coupon: null, pending: 0, reasons: ['Enter coupons at the checkout.'] };
+    await shows(ada, rejected);
+    await ada.reload();
+    await shows(ada, rejected);
+  });
+
+  it('save 300 changes that two tabs made offline, once and with at most 6 requests', async () => {
+    const { device, ada, bob } = await openBoth('cart=offline');
+    const tabs = [ada, await device.open('cart=offline')];
+    // In place of the cache of an application that works offline.
+    await device.context.route(/\?user=/, (route) => route.fulfill({ contentType: 'text/html', body: html }));
+    await device.context.setOffline(true);
+    for (const tab of tabs) await shows(tab, { state: 'offline' });
+    const before = sites.us.syncs.length;
+    await Promise.all(tabs.map((tab) => click(tab, 'Add tea', 150)));
+    for (const tab of tabs) await shows(tab, { teas: 300, pending: 300 });
+    await Promise.all(tabs.map((tab) => tab.reload()));
+    for (const tab of tabs) await shows(tab, { teas: 300, pending: 300, state: 'offline' });
+    expect(await teasIn('us', 'offline')).toBe(0);
+
+    await device.context.setOffline(false);
+    for (const page of [...tabs, bob]) await shows(page, { teas: 300, pending: 0, state: 'fresh' });
+    expect(sites.us.syncs.length - before).toBeLessThanOrEqual(6);
+    for (const tab of tabs) expect(await teasShown(tab)).toEqual([0, 300]);
+  });
+
+  it('say syncing during a partition, send no request while they are idle, and agree afterwards', async () => {
+    const { ada, bob } = await openBoth('cart=cut');
+    const idleCount = sites.us.syncs.length + sites.eu.syncs.length;
+    await regions.cut('us');
+    for (const page of [ada, bob]) await shows(page, { state: 'syncing', pending: 0 });
+    // The tabs have received heartbeats meanwhile: only these tell them about the partition.
+    expect(sites.us.syncs.length + sites.eu.syncs.length).toBe(idleCount);
+
+    await Promise.all([click(ada, 'Add tea', 1), click(bob, 'Add tea', 2)]);
+    await shows(ada, { teas: 1, pending: 0, state: 'syncing' });
+    await shows(bob, { teas: 2, pending: 0, state: 'syncing' });
+    await regions.heal();
+    for (const page of [ada, bob]) await shows(page, { teas: 3, state: 'fresh' });
+  });
+
+  it('keep all that two users type into one note with CodeMirror, through a partition and a reload', async () => {
+    const { device, ada, bob } = await openBoth('note=shared');
+    const lower = 'thequickbrownfoxjumpsoveralazydog'.repeat(16).slice(0, 500);
+    const upper = lower.toUpperCase();
+    const textOf = (page: Page) => page.evaluate<string>('editorText()');
+    const type = async (page: Page, text: string): Promise<void> => {
+      await page.evaluate('focusEnd()');
+      await page.keyboard.type(text);
+    };
+    const typeBoth = (from: number, to: number) =>
+      Promise.all([type(ada, lower.slice(from, to)), type(bob, upper.slice(from, to))]);
+    const hasTyped = (page: Page, count: number) =>
+      expect.poll(async () => (await textOf(page)).replace(/[A-Z]/g, '')).toBe(lower.slice(0, count));
+
+    await typeBoth(0, 200);
+    await regions.cut('us');
+    await typeBoth(200, 300);
+    // At the reload, the first of these edits has no response, and the others wait.
+    const release = sites.us.holdResponses();
+    onTestFinished(release);
+    await typeBoth(300, 350);
+    const second = await device.open('note=shared', 'syncing');
+    await hasTyped(second, 350);
+    await second.close();
+    await ada.reload();
+    await hasTyped(ada, 350);
+    release();
+    await typeBoth(350, 450);
+    await regions.heal();
+    await typeBoth(450, 500);
+
+    for (const page of [ada, bob]) {
+      await expect.poll(async () => (await textOf(page)).length).toBe(1_000);
+      await shows(page, { state: 'fresh', pending: 0, rejections: 0 }, 'note');
+    }
+    const text = await textOf(ada);
+    expect([text.replace(/[A-Z]/g, ''), text.replace(/[a-z]/g, '')]).toEqual([lower, upper]);
+    expect(await textOf(bob)).toBe(text);
+    for (const client of regions.clients)
+      expect((await client.read({ type: 'note', id: 'shared' })).value).toEqual({ body: text });
+  });
+
+  it('show that an entity leaves one list and enters another', async () => {
+    const { ada, bob } = await openBoth('list=todo&list=done');
+    for (const [mover, to, from] of [
+      [ada, 'todo', 'done'],
+      [bob, 'done', 'todo'],
+    ] as const) {
+      await click(mover, `Move to ${to}`);
+      for (const page of [ada, bob]) {
+        await shows(page, { ids: ['task'], state: 'fresh' }, to);
+        await shows(page, { ids: [], state: 'fresh' }, from);
+      }
+    }
+  });
+
+  it('save a change with eight tabs over HTTP/1.1, seven of them hidden', async () => {
+    const device = await Device.of('ada', 'us');
+    const tabs = [await device.open('cart=tabs')];
+    while (tabs.length < 8) {
+      await hide(tabs.at(-1)!);
+      tabs.push(await device.open('cart=tabs'));
+    }
+    await click(tabs[7]!, 'Add tea');
+    await shows(tabs[7]!, { teas: 1, pending: 0, state: 'fresh' });
+    await click(tabs[0]!, 'Add tea');
+    for (const tab of tabs) await shows(tab, { teas: 2, pending: 0 });
+    await shows(await (await Device.of('bob', 'eu')).open('cart=tabs'), { teas: 2 });
+    const open = () => sites.us.streams.filter(({ response }) => !response.closed);
+    await expect.poll(() => open().map(({ request }) => request.httpVersion)).toEqual(['1.1']);
+  });
+
+  it('save pending changes after a new sign-in, and send none after that of another user', async () => {
+    const { device, ada, bob } = await openBoth('cart=signed');
+    const changeSignedOut = async (teas: number): Promise<void> => {
+      await device.context.clearCookies();
+      await click(ada, 'Add tea');
+      await shows(ada, { teas, pending: 1, state: 'denied' });
+    };
+    await changeSignedOut(1);
+    await device.signIn('ada');
+    await shows(ada, { teas: 1, pending: 0, state: 'fresh' });
+
+    await changeSignedOut(2);
+    await device.signIn('eve');
+    const withCookie = ({ request }: Site['syncs'][number]) => request.headers.cookie === 'user=eve';
+    await expect
+      .poll(() => sites.us.streams.filter(withCookie).map(({ response }) => response.statusCode))
+      .toContain(401);
+    const eve = await device.open('cart=signed');
+    await shows(eve, { teas: 1, pending: 0 });
+    await click(eve, 'Add tea', 10);
+    await shows(eve, { teas: 11, pending: 0, state: 'fresh' });
+    await shows(ada, { pending: 1, state: 'denied' });
+    const senders = sites.us.syncs.filter(withCookie).map(({ request }) => request.body?.user);
+    expect([...new Set(senders)]).toEqual(['eve']);
+
+    await device.signIn('ada');
+    await ada.reload();
+    await shows(bob, { teas: 12 });
+  });
+
+  it('keep and pass on 10 changes that only a killed region has', async () => {
+    const { ada, bob } = await openBoth('cart=killed');
+    await regions.cut('us');
+    await click(ada, 'Add tea', 10);
+    await shows(ada, { teas: 10, pending: 0 });
+    expect([await teasIn('us', 'killed'), await teasIn('eu', 'killed')]).toEqual([10, 0]);
+    await regions.kill('us');
+    for (const page of [bob, ada]) await shows(page, { teas: 10, pending: 0, state: 'syncing' });
+
+    await Promise.all([regions.heal(), regions.start('us')]);
+    await click(bob, 'Add tea');
+    await expect.poll(() => teasIn('us', 'killed')).toBe(11);
+    for (const page of [ada, bob]) await shows(page, { teas: 11, pending: 0, state: 'fresh' });
+    const shown = await teasShown(ada);
+    expect(shown.slice(shown.indexOf(10))).toEqual([10, 11]);
+  });
+});

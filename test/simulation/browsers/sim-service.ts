@@ -1,0 +1,198 @@
+import { problemOf } from '@atoll/api/problem.js';
+import type { ChangeNotification } from '@atoll/api/types.js';
+import { NoResponse, RequestRejected } from '@atoll/client';
+import { combineRegions, type Clock, type RegionClient } from '@atoll/client/internal';
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { union } from '@atoll/core/clocks/version-vector.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { RegionService } from '@atoll/engine/ports/service.js';
+import { Signal } from '@atoll/engine/runtime/signal.js';
+import { LiveService } from '@atoll/nestjs/internal';
+import { createRegionApi, type RegionApi } from '@atoll/region/operations/region-api.js';
+import { readRequestContext, type RequestContext } from '@atoll/region/operations/request-context.js';
+import { validate } from '@atoll/region/operations/validation.js';
+import { changeRequest, getManyRequest, queryRequest } from '@atoll/api/requests.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { readEvent } from '../checks/commit-checks.js';
+import { compactedFrom } from '../checks/compacted-events.js';
+import type { SimProcess } from '../world/sim-process.js';
+import { toRejection, type SimWorld } from '../world/sim-world.js';
+
+/** The clocks of browsers and services run so much faster than the world, because its regions have shorter intervals too. */
+export const pace = 8;
+
+/** What is wrong between the services and the regions. */
+export interface ServiceFaults {
+  readonly unreachable: Set<string>;
+  responseLoss: number;
+  /** How old a key is when it is made. With nearly the retention time, it expires during the run. */
+  keyAgeMillis: number;
+}
+
+interface Surroundings {
+  readonly world: SimWorld;
+  readonly random: SeededRandom;
+  readonly faults: ServiceFaults;
+}
+
+/** The real service for browsers and the real client, on the processes of the simulation. */
+export function createSimService(surroundings: Surroundings, nearest: string): LiveService {
+  const { world, random, faults } = surroundings;
+  const clock: Clock = {
+    wallMillis: () => world.clock.wallMillis() - faults.keyAgeMillis,
+    monotonicMillis: () => world.now * pace,
+    // Rounding errors must not leave a rest that takes no time.
+    after: (millis, action) => world.clock.after(millis / pace + 0.001, action),
+    fraction: () => random.fraction(),
+  };
+  const regions = world.regions.map((region) => new SimRegionClient(surroundings, region));
+  const atoll = combineRegions(regions as unknown as readonly RegionClient[], { nearest, clock });
+  return new LiveService({ atoll, report: (error) => world.note(`the service reports ${String(error)}`) });
+}
+
+/**
+ * The version in the response to a retry is read from its event. Only in the simulation do the records of commands outlast their
+ * events (PROTOCOL §16). The service for browsers would take the smaller version for one from before an erasure.
+ */
+function withKeptEvents(world: SimWorld, { service, region }: SimProcess): SimProcess['service'] {
+  const submit: RegionService['submit'] = async (...request) => {
+    const outcome = await service.submit(...request);
+    const { events } = compactedFrom(world.database(region).memory);
+    const deleted = outcome.replayed && events.get(formatDot(outcome.dot, outcome.shard));
+    if (!deleted) return outcome;
+    return { ...outcome, seen: union(outcome.seen, readEvent(deleted.record.bytes).context) };
+  };
+  if (!world.shape.compactsEvents) return service;
+  return new Proxy(service, {
+    get: (target, name): unknown => (name === 'submit' ? submit : Reflect.get(target, name)),
+  });
+}
+
+type Options = Parameters<RegionClient['change']>[2];
+type Methods = 'types' | 'readMany' | 'query' | 'change' | 'remove' | 'changes' | 'isReady' | 'close';
+
+/** Takes the place of HTTP between a service and the operations of a region's API. */
+class SimRegionClient implements Pick<RegionClient, Methods> {
+  private readonly apis = new WeakMap<SimProcess, RegionApi>();
+
+  constructor(
+    private readonly surroundings: Surroundings,
+    readonly region: string,
+  ) {}
+
+  readonly types: RegionClient['types'] = async (options) =>
+    (await this.call<{ readonly types: never }>(options, (api) => api.describeTypes())).types;
+
+  readonly readMany: RegionClient['readMany'] = (type, ids, options) =>
+    this.call(options, (api, request) =>
+      api.getMany(request, type, validate(getManyRequest, { ids, texts: options?.texts })),
+    );
+
+  readonly query: RegionClient['query'] = (type, query, options) =>
+    this.call(options, (api, request) => api.query(request, type, validate(queryRequest, query)));
+
+  readonly change: RegionClient['change'] = (entity, change, options) =>
+    this.call(options, (api, request) => api.change(request, entity, validate(changeRequest, change)));
+
+  readonly remove: RegionClient['remove'] = (entity, options) =>
+    this.call(options, (api, request) => api.remove(request, entity));
+
+  readonly changes: RegionClient['changes'] = async (query = {}, options) => {
+    const { world, faults } = this.surroundings;
+    const notifications: ChangeNotification[] = [];
+    const changed = new Signal();
+    let isOpen = true;
+    let stopFeed = (): void => undefined;
+    const stop = (): void => {
+      isOpen = false;
+      stopFeed();
+      changed.notify();
+    };
+    const opening = this.call<string>(options, async (api, request, process) => {
+      const feed = api.follow(request, query, async (notification) => {
+        if (faults.unreachable.has(this.region)) return stop();
+        notifications.push(notification as ChangeNotification);
+        changed.notify();
+      });
+      stopFeed = () => feed.stop();
+      if (!isOpen) stopFeed();
+      process
+        .call(() => feed.ended)
+        .catch(toRejection)
+        .then(stop, world.fail);
+      return { body: await feed.started };
+    });
+    opening.catch(stop);
+    return {
+      start: await opening,
+      stop,
+      async *[Symbol.asyncIterator]() {
+        while (isOpen) {
+          const notification = notifications.shift();
+          if (notification) yield notification;
+          else await changed.wait();
+        }
+      },
+    };
+  };
+
+  readonly isReady: RegionClient['isReady'] = async (withinMillis = 1_000) => {
+    const { world, faults } = this.surroundings;
+    const process = faults.unreachable.has(this.region) ? undefined : world.anyProcess(this.region);
+    const answer = process?.call(() => this.apiOf(process).isReady()) ?? new Promise<never>(() => undefined);
+    const isReady = await world.respond(answer, withinMillis / pace);
+    return typeof isReady === 'boolean' ? isReady : undefined;
+  };
+
+  close(): void {}
+
+  private async call<Body>(
+    { session, maxWaitMillis = 5_000, mutationId, signal }: Partial<Options> = {},
+    operation: (api: RegionApi, request: RequestContext, process: SimProcess) => Promise<{ body: unknown }>,
+  ): Promise<Body> {
+    const { world, random, faults } = this.surroundings;
+    const { region } = this;
+    await world.pause(random.fraction());
+    const process = faults.unreachable.has(region) ? undefined : world.anyProcess(region);
+    if (!process) throw new NoResponse(`${region} refuses connections`, false);
+    const headers: Partial<Record<string, string>> = {
+      'atoll-session': session,
+      'idempotency-key': mutationId,
+    };
+    const answer = process.call(async () => {
+      const { rejection } = process.service;
+      if (rejection) throw rejection;
+      const request = readRequestContext({ requestId: '', header: (name) => headers[name], names: [] });
+      return operation(this.apiOf(process), { ...request, maxWaitMillis: maxWaitMillis / pace }, process);
+    });
+    const aborted = new Promise<undefined>((resolve) =>
+      signal?.addEventListener('abort', () => resolve(undefined)),
+    );
+    const response = await Promise.race([world.respond(answer, (maxWaitMillis + 10_000) / pace), aborted]);
+    if (response === undefined || random.chance(faults.responseLoss))
+      throw new NoResponse(`${region} has not responded`, true);
+    if (response instanceof OperatingError)
+      throw new RequestRejected(problemOf(response, { requestId: '', region }) as never);
+    return JSON.parse(JSON.stringify(response.body), (key, value: unknown) =>
+      key === 'stalenessMs' && typeof value === 'number' ? value * pace : value,
+    ) as Body;
+  }
+
+  private apiOf(process: SimProcess): RegionApi {
+    const { world } = this.surroundings;
+    const api =
+      this.apis.get(process) ??
+      createRegionApi({
+        service: withKeptEvents(world, process),
+        types: process.service.types,
+        region: this.region,
+        allRegions: world.regions,
+        quantiles: () => Promise.resolve([]),
+        recentLag: () => [],
+        report: world.fail,
+        audit: () => undefined,
+      });
+    this.apis.set(process, api);
+    return api;
+  }
+}

@@ -1,0 +1,78 @@
+import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
+import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import { entityKey } from '@atoll/core/events/event.js';
+import type { ConflictRow, DiscardedRow } from '@atoll/engine/ports/event-log.js';
+import { lastCompactedVector } from '@atoll/engine/ports/retention-log.js';
+import { findSeq, type EventRecord, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { check, storedEntities } from './commit-checks.js';
+
+/** What retention has compacted from a database. The checks need the whole log. */
+interface Compacted {
+  /** By `formatDot`. */
+  readonly events: Map<string, CompactedEvent>;
+  readonly conflicts: Map<string, ConflictRow>;
+}
+
+interface CompactedEvent {
+  readonly shard: number;
+  readonly record: EventRecord;
+  readonly discarded: DiscardedRow | undefined;
+}
+
+/** It is a further table, which no region reads. So snapshots and copies of the database have it too. */
+export function compactedFrom(database: MemoryDatabase & { compacted?: Compacted }): Compacted {
+  return (database.compacted ??= { events: new Map(), conflicts: new Map() });
+}
+
+/** Runs a compaction, which takes effect before it returns, and remembers what it removes. */
+export function recordCompaction<T>(
+  database: MemoryDatabase,
+  shard: number,
+  compaction: () => T,
+): { readonly result: T; readonly events: readonly EventRecord[] } {
+  const table = database.shard(shard);
+  const records = [...table.events.values()].flat();
+  const discarded = new Map(table.discarded);
+  const conflicts = [...database.conflicts.values()];
+  const result = compaction();
+  const compacted = compactedFrom(database);
+  const events = records.filter(({ actor, seq }) => !findSeq(table.events.get(actor) ?? [], seq).found);
+  for (const record of events)
+    compacted.events.set(formatDot(record, shard), {
+      shard,
+      record,
+      discarded: discarded.get(dotKey(record)),
+    });
+  for (const conflict of conflicts)
+    if (!database.conflicts.has(conflict.id)) compacted.conflicts.set(conflict.id, conflict);
+  return { result, events };
+}
+
+/** The database as it would be without compactions. */
+export function withCompacted(database: MemoryDatabase): MemoryDatabase {
+  const { events, conflicts } = compactedFrom(database);
+  if (events.size === 0) return database;
+  const whole = database.copy();
+  for (const [name, { shard, record, discarded }] of events) {
+    const table = whole.shard(shard);
+    const stream = getOrPut(table.events, record.actor, () => []);
+    const { at, found } = findSeq(stream, record.seq);
+    const isReported = includes(lastCompactedVector([...table.lastCompacted.values()]), record);
+    check(isReported, `§16: ${database.identity.region} has compacted ${name}, and does not report it`);
+    check(!found, `§16: ${database.identity.region} stores the compacted ${name} again`);
+    stream.splice(at, 0, record);
+    getOrPut(table.histories, entityKey(record.entity), () => []).push(record);
+    if (discarded) table.discarded.set(dotKey(record), discarded);
+  }
+  const states = new Map(storedEntities(whole).map(({ entity, state }) => [entityKey(entity), state]));
+  for (const [id, conflict] of conflicts) {
+    check(resolvedBy(conflict.resolutions) !== null, `§16: the open conflict ${id} was deleted`);
+    // A later erasure would have withdrawn it.
+    const erased = states.get(entityKey(conflict.entity))?.erased;
+    if (erased && includes(erased.events, conflict.low)) continue;
+    if (!whole.conflicts.has(id)) whole.conflicts.set(id, conflict);
+  }
+  return whole;
+}
