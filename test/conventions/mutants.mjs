@@ -1,5 +1,5 @@
 /**
- * Planted bugs. Each is a small change that breaks one rule of docs/internals/protocol.md. `npm run mutants` applies them one at a
+ * Mutants. Each is a small change that breaks one rule of docs/internals/protocol.md. `npm run mutants` applies them one at a
  * time, and expects a test to fail.
  *
  * `find` must occur exactly once in `file`. `test` is a part of the name of a test in `spec`, which needs no server.

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { readText } from './repository.js';
 
-interface PlantedBug {
+interface Mutant {
   readonly rule: string;
   readonly name: string;
   readonly file: string;
@@ -10,15 +10,15 @@ interface PlantedBug {
 }
 
 const { mutants } = (await import(join(import.meta.dirname, 'mutants.mjs'))) as {
-  readonly mutants: readonly PlantedBug[];
+  readonly mutants: readonly Mutant[];
 };
 
-it('the source of every planted bug occurs exactly once in its file', () => {
-  const places = ({ file, find }: PlantedBug): number => readText(file).split(find).length - 1;
-  expect(mutants.filter((bug) => places(bug) !== 1).map(({ name }) => name)).toEqual([]);
+it('the source of every mutant occurs exactly once in its file', () => {
+  const places = ({ file, find }: Mutant): number => readText(file).split(find).length - 1;
+  expect(mutants.filter((mutant) => places(mutant) !== 1).map(({ name }) => name)).toEqual([]);
 });
 
-it('a bug is planted against each invariant and each section with a "Without it", and against nothing else', () => {
+it('there is a mutant for each invariant and each section with a "Without it", and for nothing else', () => {
   const protocol = readText('docs/internals/protocol.md');
   const invariants = protocol.match(/INV-\d+/g) ?? [];
   const sections = protocol
