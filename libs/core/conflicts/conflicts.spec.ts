@@ -69,6 +69,14 @@ test('each event is paired with the earliest conflicting event of each other act
   expect(ofLast([...us, ...eu])).toEqual(['eu:2|us:1|name']);
 });
 
+test('only a limited number of events of one actor are paired with the same event', () => {
+  const us = [1, 2, 3].map((seq) =>
+    eventOf(`us:${seq}`, { context: seq > 1 ? `us:${seq - 1}` : '', changes: set('a') }),
+  );
+  const events = [...us, eventOf('eu:1', { changes: set('b') })];
+  expect(shown(findAllConflicts(type, events, 2))).toEqual(['eu:1|us:1|name', 'eu:1|us:2|name']);
+});
+
 test('a new event is paired with every event that had no partner of its actor', () => {
   const us = [1, 2].map((seq) =>
     eventOf(`us:${seq}`, { context: seq > 1 ? `us:${seq - 1}` : '', changes: set('a') }),

@@ -68,7 +68,7 @@ class Partition {
     return (cursors.get(dot.actor)?.stored ?? 0) >= dot.seq && !unapplied.has(dotKey(dot));
   }
 
-  private checkOrder(): void {
+  checkOrder(): void {
     for (const written of this.sessions) {
       const applied = written.map((one) => this.isApplied(one));
       expect(applied.lastIndexOf(true), 'an effect is visible without its cause').toBeLessThan(
@@ -107,7 +107,12 @@ describe('causal events of one session that arrive after a partition', () => {
       partition.us.shard(lost.shard).ownerEpoch += 1;
       losses += 1;
     });
-    await expect(partition.world.converged()).resolves.toBeUndefined();
+    // The engine catches an assertion that fails inside a commit, so check the order outside too.
+    for (const count of [1, 2, 3]) {
+      await partition.world.clock.until(() => losses >= count, 'a shard is lost');
+      partition.checkOrder();
+    }
+    await partition.world.converged();
     expect(losses).toBe(3);
     expect(partition.applied).toEqual([120]);
   });

@@ -84,6 +84,7 @@ describe('a region that returns to a snapshot', () => {
     for (const other of ['us', 'ap']) world.links.cut('eu', other);
     isReachable = true;
     await world.clock.advance(2_000);
+    for (const other of ['us', 'ap']) expect(await likesIn(world, other), `likes in ${other}`).toBe(1);
     world.links.healAll();
     await joined(world, 'eu');
     await world.clock.advance(2_000);

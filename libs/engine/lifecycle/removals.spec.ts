@@ -1,8 +1,10 @@
 import { expect, it } from 'vitest';
+import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { like, likesIn } from '@atoll/simulation/world-steps.js';
 import type { RemovalReport } from '../ports/service.js';
+import { decodeRequest } from '../protocol/messages.js';
 
 const regions = ['us', 'eu', 'ap'];
 const maxWaitMillis = 2_000;
@@ -114,6 +116,35 @@ it('a removed region returns with its old database, and joins', async () => {
   for (const region of ['us', 'ap'])
     for (const { actors } of world.databases.get(region)!.shards.values())
       expect(actors.removed.size).toBe(0);
+});
+
+it('a removed region that returns does not pass on a write that the other regions have given up', async () => {
+  const world = await MemoryWorld.started({ regions: [...regions, 'sa'], shards: 1, types: likes });
+  const remaining = ['us', 'ap'];
+  await like(world, 'sa');
+  await world.converged();
+  // Only eu receives the second write. Heartbeats show us and ap that eu stores it, but their fetches are lost.
+  for (const region of remaining) {
+    world.loseRecordsTo(region, true);
+    for (const source of ['eu', 'sa']) world.links.cut(region, source);
+  }
+  await like(world, 'sa');
+  await world.clock.advance(1_000);
+  expect(await likesIn(world, 'eu')).toBe(2);
+  for (const silent of ['eu', 'sa']) world.links.isolate(silent, remaining);
+  await world.clock.advance(4_000);
+  // us ends the stream of sa after the first write. ap cannot complete the removals yet.
+  world.changedResponses.set('us', (request, response) =>
+    decodeRequest(request, testHashing).kind === 'removal' ? new Uint8Array() : response,
+  );
+  for (const removed of ['eu', 'sa'])
+    for (const from of remaining) await world.run(world.region(from).removeRegion(removed, true, 15_000));
+  await isRemoved(world, 'us');
+  world.links.reconnect('eu', remaining);
+  await world.clock.advance(5_000);
+  world.changedResponses.clear();
+  await isRemoved(world, 'ap');
+  for (const region of remaining) expect(await likesIn(world, region), `likes in ${region}`).toBe(1);
 });
 
 it('a database that was removed while it joined is not accepted', async () => {

@@ -163,6 +163,14 @@ describe('an erasure', () => {
     await expect(send('us', { kind: 'update', operations, observed })).rejects.toThrow('erased');
   });
 
+  it('of an eventual entity rejects a write whose client had read the erased version', async () => {
+    const { name, erase, send } = await start('eventual');
+    const { seen: observed } = await name('us', 'Maria');
+    await erase('us');
+    const operations = [{ field: 'name', op: 'set', value: 'Maria' }];
+    await expect(send('us', { kind: 'update', operations, observed })).rejects.toThrow('erased');
+  });
+
   it('has no replay that ends before it, so a verification does not read erased events', async () => {
     const { world, person, name, erase } = await start('eventual');
     const { seen } = await name('us', 'Maria');
@@ -276,6 +284,11 @@ describe('an erasure in a region that has quarantined an event', () => {
     await change('ap', call);
     await quarantinedIn(world, 1);
     await erase('us');
+    await world.clock.advance(2_000);
+    for (const region of regions)
+      expect((await world.run(world.region(region).status())).quarantined, `quarantined in ${region}`).toBe(
+        0,
+      );
     await allApplied();
     world.links.isolate('us', ['eu', 'ap']);
     const operations = [{ field: 'name', op: 'set', value: 'Ada' }];

@@ -96,8 +96,12 @@ describe('an entity with a base', () => {
     expect(await valueOf(world)).toEqual({ count: 6 });
   });
 
-  it('is not rebuilt from an older checkpoint that was saved after the deletion', async () => {
-    const world = await start({ rebuildEventsMax: 2 });
+  // The note has 6 events, and the checkpoint has 2. A batch uses the checkpoint itself only if it may read the other 4.
+  it.each([
+    ['in the background', 2],
+    ['in a batch', 4],
+  ])('is not rebuilt %s from a checkpoint that was saved after compaction', async (_, rebuildEventsMax) => {
+    const world = await start({ rebuildEventsMax });
     const log = new MemoryEventLog(world.databases.get('us')!);
     const type = types.get('note')!;
     const events = (await log.entityEvents(note, 0, emptyVector, 2)).map(({ event }) => event);

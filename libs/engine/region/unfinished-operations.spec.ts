@@ -267,6 +267,8 @@ describe('a removal', () => {
     await stop(world, 'sa');
     for (const from of ['us', 'ap', 'eu']) await remove(world, 'sa', from);
     await world.clock.advance(5_000);
+    const removal = await world.run(world.region('us').removeRegion('sa', false, wait.maxWaitMillis));
+    expect(removal.state).toBe('removing');
     world.links.reconnect('eu', ['us', 'ap']);
     await follow(world, [{ action: 'join', region: 'eu' }]);
     for (const region of regions) expect(await likesIn(world, region)).toBe(2);

@@ -70,6 +70,11 @@ describe('records that a client of the broker injects', () => {
     expect(storedHere(world)).toBe(0);
   });
 
+  it('are rejected if only the signature in their proof is wrong', async () => {
+    const forged = (proof: Uint8Array) => proof.map((byte, at) => (at === 0 ? byte ^ 1 : byte));
+    expect(storedHere(await injected((record) => ({ ...record, proof: forged(record.proof) })))).toBe(0);
+  });
+
   it('are rejected if they are not events', async () => {
     const value = Buffer.from('{"v":1,"actor":"eu~1"}');
     const world = await injected((record) => ({ ...record, value, proof: proofOf('eu', value) }));

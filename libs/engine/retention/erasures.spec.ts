@@ -104,6 +104,31 @@ describe('erased events', () => {
     }
   });
 
+  it('are all gone when the audit entry reports completion, also one that arrived a watermark later', async () => {
+    const { world, entity, send, write } = await start('person');
+    await write('us', 'Ada');
+    // The watermarks stop at the first one that is not stable. It must be one that includes the erasure.
+    await world.clock.advance(2_000);
+    world.links.isolate('us', ['eu', 'ap']);
+    const erasure = await send('us', { kind: 'erase', operations: [] });
+    const operations = [{ field: 'register', op: 'set', value: 'Maria' }];
+    const concurrent = await send('eu', { kind: 'update', operations });
+    await world.clock.advance(2_000);
+    world.links.healAll();
+    await world.converged();
+    expect(storesName(world, 'us')).toBe(true);
+    const { marks } = world.databases.get('us')!.shard(0);
+    expect(
+      marks.some(({ cursors }) => includes(cursors, erasure.dot) && !includes(cursors, concurrent.dot)),
+    ).toBe(true);
+    await world.clock.advance(historyMillis);
+    for (const region of regions) {
+      const audit = await world.run(world.region(region).erasures(entity));
+      expect(audit).toMatchObject([{ completedMillis: expect.any(Number) }]);
+      expect(storesName(world, region), `${region} stores the erased name`).toBe(false);
+    }
+  });
+
   it('are deleted although escrow was revoked after the erasure', async () => {
     const { world, send } = await start('stock');
     const change = (region: string, operation: FieldOperation) =>

@@ -133,7 +133,7 @@ describe('retention', () => {
         'count'
       ];
     await expect(countAt(0)).rejects.toMatchObject({ code: 'history_deleted' });
-    expect(await countAt(19)).toBe(20);
+    expect(await countAt(19).catch(String)).toBe(20);
   });
 
   const damages: Readonly<Record<string, (table: ShardTable) => unknown>> = {

@@ -320,10 +320,8 @@ describe('a verification', () => {
     const world = await worldWith(['a'], { timing: new Map([['us', { verifyMillis: 2_000 }]]) });
     damage(world, 'a', 'event deleted');
     const { verificationRecords } = world.databases.get('us')!;
-    await world.clock.until(
-      () => verificationRecords.get('results')?.includes('"findings":1') === true,
-      'a run finds it',
-    );
+    const hasFound = (): boolean => verificationRecords.get('results')?.includes('"findings":1') === true;
+    expect(await world.clock.runUntil(hasFound, 20_000), 'a background run finds the damage').toBe(true);
     expect(await found(world, shallow)).toEqual({});
     expect((await resultsOf(world)).differences.log).toBe(1);
     expect(await found(world, deep)).toEqual({ 'eu a': 'log' });
