@@ -1,8 +1,9 @@
 /**
- * `npm run mutants [-- TEXT]`: applies each mutant, or those with TEXT in their name or rule, and runs the test that must
- * catch it.
+ * `npm run mutants [-- TEXT...]`: applies each mutant, or those with a TEXT in their name or as their rule, and runs the test
+ * that must catch it. The last line is `N passed, N failed, 0 skipped`. A mutant passes if an assertion of its test fails, and
+ * the test passes without the mutant.
  *
- * One vitest runs all tests, so it compiles each module once. A mutant is applied when its file is loaded: no file changes.
+ * A vitest instance runs many mutants, so it compiles each module once. A mutant is applied when its file is loaded: no file changes.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,75 +12,106 @@ import { mutants } from '../test/conventions/mutants.mjs';
 import config from '../vitest.config.ts';
 import { root } from './node.mjs';
 
-/** It only ends what would never end. */
-const testTimeout = 600_000;
+/** One per core of a small machine. */
+const instances = 2;
+/** The time limit per test file. It only ends what would never end: a file takes about a second, and far longer on a busy machine. */
+const fileMillisMax = 300_000;
 
-const [text = ''] = process.argv.slice(2);
-const chosen = mutants.filter(({ name, rule }) => name.includes(text) || rule === text);
-if (chosen.length === 0) throw new Error(`no mutant has "${text}" in its name or as its rule`);
-
-/** The changed source of a file, by its path. */
-const mutated = new Map();
-const vitest = await createVitest(
-  { root, config: false, watch: false, reporters: [{}] },
-  {
-    ...config,
-    // The cache on disk knows a module by the text of its file, which a mutant does not change.
-    test: { testTimeout, maxWorkers: 2, isolate: false, fsModuleCache: false },
-    plugins: [{ name: 'mutant', enforce: 'pre', load: (path) => mutated.get(path) }],
-  },
-);
-await vitest.standalone();
+const texts = process.argv.slice(2);
+const matches = ({ name, rule }, text) => name.includes(text) || rule === text;
+for (const text of texts)
+  if (!mutants.some((mutant) => matches(mutant, text)))
+    throw new Error(`no mutant has "${text}" in its name or as its rule`);
+const chosen = mutants.filter((mutant) => texts.length === 0 || texts.some((text) => matches(mutant, text)));
 
 const literal = (name) => name.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
 
-/** Runs the tests of these mutants. */
-async function runTests(list) {
+/** Runs the tests of these mutants. @returns the tests, and the errors outside of tests */
+async function runTests(vitest, list) {
   const specifications = [...Map.groupBy(list, ({ spec }) => spec)].map(([spec, ofSpec]) =>
     vitest.getRootProject().createSpecification(join(root, spec), {
       testNamePattern: new RegExp(ofSpec.map(({ test }) => literal(test)).join('|')),
     }),
   );
-  await vitest.runTestSpecifications(specifications);
-  return specifications.flatMap(({ testModule }) => [...testModule.children.allTests()]);
+  // The timeout of a test cannot end an endless loop. A second cancellation kills the worker process.
+  const errors = [];
+  const watchdog = setTimeout(() => {
+    errors.push(new Error('the test did not end in time'));
+    for (let count = 0; count < 2; count += 1) void vitest.cancelCurrentRun('keyboard-input');
+  }, fileMillisMax * specifications.length);
+  const { unhandledErrors } = await vitest.runTestSpecifications(specifications);
+  clearTimeout(watchdog);
+  const modules = specifications.flatMap(({ testModule }) => testModule ?? []);
+  return {
+    // After a cancellation, the results can be those of an earlier run.
+    tests: errors.length > 0 ? [] : modules.flatMap((module) => [...module.children.allTests()]),
+    errors: [...errors, ...modules.flatMap((module) => module.errors()), ...unhandledErrors],
+  };
 }
 
-/** The errors of the test while the mutant is applied. */
-async function errorsWith(mutant) {
+/** Another error may only show that the mutant is badly written, also if an assertion reports it. */
+const isFailedAssertion = ({ name, message }) =>
+  (name === 'AssertionError' || message.includes('instead of rejecting')) &&
+  !/TypeError|ReferenceError|instead of resolving/.test(message);
+
+/** @param mutated the changed source of a file, by its path */
+async function tryMutant(vitest, mutated, mutant) {
   const path = join(root, mutant.file);
   const parts = readFileSync(path, 'utf8').split(mutant.find);
-  if (parts.length !== 2) throw new Error(`${mutant.name}: its text must occur exactly once in ${mutant.file}`);
+  if (parts.length !== 2) return { isCaught: false, reason: `its text must occur once in ${mutant.file}` };
   mutated.set(path, parts.join(mutant.replace));
   vitest.invalidateFile(path);
-  const tests = await runTests([mutant]);
+  const { tests, errors } = await runTests(vitest, [mutant]);
   mutated.delete(path);
   vitest.invalidateFile(path);
-  return tests.flatMap((test) => test.result().errors ?? []);
+  const ofTests = tests.flatMap((test) => test.result().errors ?? []);
+  const assertion = ofTests.find(isFailedAssertion);
+  const reason = (assertion ?? ofTests[0] ?? errors[0])?.message.split('\n')[0].slice(0, 160);
+  return { isCaught: assertion !== undefined, reason: reason ?? 'no test failed' };
 }
 
-/** Any other error, such as a TypeError, may only show that the mutant is badly written. */
-const isFailedExpectation = ({ name, message }) =>
-  name === 'AssertionError' || /Counterexample|instead of (rejecting|resolving)/.test(message);
-
-let caught = 0;
-for (const mutant of chosen) {
-  const errors = await errorsWith(mutant);
-  const isCaught = errors.some(isFailedExpectation);
-  if (isCaught) caught += 1;
-  const reason = errors[0]?.message.split('\n')[0].slice(0, 160) ?? 'no test failed';
-  console.log(`${isCaught ? 'caught' : 'MISSED'}  ${mutant.rule.padEnd(6)} ${mutant.name}\n        ${reason}`);
-}
-
-// This comes last, so it also shows that no mutant has stayed in a compiled module.
-const tests = await runTests(chosen);
-const broken = chosen.filter(({ spec, test }) => {
-  const named = tests.filter(
-    ({ module, fullName }) => module.moduleId.endsWith(spec) && fullName.includes(test),
+/** Takes mutants from the queue until it is empty. @returns those that passed */
+async function runInstance(queue) {
+  const mutated = new Map();
+  const vitest = await createVitest(
+    { root, config: false, watch: false, reporters: [{}] },
+    {
+      ...config,
+      // The cache on disk knows a module by the text of its file, which a mutant does not change.
+      test: { testTimeout: fileMillisMax, maxWorkers: 1, isolate: false, fsModuleCache: false },
+      plugins: [{ name: 'mutant', enforce: 'pre', load: (path) => mutated.get(path) }],
+    },
   );
-  return named.length === 0 || named.some((one) => one.result().state !== 'passed');
-});
-for (const { spec, test } of broken) console.log(`does not pass without a mutant: ${spec}: ${test}`);
-await vitest.close();
+  await vitest.standalone();
+  const [tried, caught] = [[], new Set()];
+  for (let mutant = queue.shift(); mutant; mutant = queue.shift()) {
+    const { isCaught, reason } = await tryMutant(vitest, mutated, mutant);
+    tried.push(mutant);
+    if (isCaught) caught.add(mutant);
+    console.log(
+      `${isCaught ? 'caught' : 'MISSED'}  ${mutant.rule.padEnd(6)} ${mutant.name}\n        ${reason}`,
+    );
+  }
 
-console.log(`mutants caught: ${caught}/${chosen.length}`);
-process.exitCode = caught === chosen.length && broken.length === 0 ? 0 : 1;
+  // This comes last, so it also shows that no mutant has stayed in a compiled module.
+  const { tests, errors } = await runTests(vitest, tried);
+  await vitest.close();
+  for (const { message } of errors) console.log(`error without a mutant: ${message}`);
+  return tried.filter((mutant) => {
+    const { spec, test } = mutant;
+    const named = tests.filter(
+      ({ module, fullName }) => module.moduleId.endsWith(spec) && fullName.includes(test),
+    );
+    const passes = named.length > 0 && named.every((one) => one.result().state === 'passed');
+    if (!passes) console.log(`is missing, or fails without a mutant: ${spec}: ${test}`);
+    return passes && caught.has(mutant);
+  });
+}
+
+const queue = [...chosen];
+const runs = Array.from({ length: Math.min(instances, chosen.length) }, () => runInstance(queue));
+const passed = (await Promise.all(runs)).flat();
+const failed = chosen.filter((mutant) => !passed.includes(mutant));
+for (const { name } of failed) console.log(`failed: mutant "${name}"`);
+console.log(`${passed.length} passed, ${failed.length} failed, 0 skipped`);
+process.exitCode = failed.length === 0 ? 0 : 1;

@@ -3,8 +3,7 @@
  * time, and expects a test to fail.
  *
  * `find` must occur exactly once in `file`. `test` is a part of the name of a test in `spec`, which needs no server.
- * With `seed`, the simulation was seen to fail too: apply the bug, and run `npm run sim -- --seed N`. A change of the engine can make
- * another seed necessary.
+ * That test must fail by an assertion, and in every run: it builds its situation, and draws nothing at random.
  */
 export const mutants = [
   // Against the invariants.
@@ -68,8 +67,8 @@ export const mutants = [
     file: 'libs/core/crdt/registers/last-writer-wins.ts',
     find: 'return left.sort((a, b) => compareDots(a.dot, b.dot));',
     replace: 'return left.slice(-1);',
-    spec: 'libs/core/entity/apply-event.property.spec.ts',
-    test: 'in any causal order, the value matches the definition',
+    spec: 'libs/core/crdt/registers/last-writer-wins.spec.ts',
+    test: 'chooses the concurrent write with the greater hybrid timestamp',
   },
   {
     rule: 'INV-4',
@@ -160,7 +159,7 @@ export const mutants = [
     find: 'region !== except && allRegions.includes(region)',
     replace: 'allRegions.includes(region)',
     spec: 'libs/core/sessions/acks.spec.ts',
-    test: 'count each member once, except the origin',
+    test: 'count each region once, except the origin',
   },
   {
     rule: 'INV-9',
@@ -268,8 +267,8 @@ export const mutants = [
     file: 'libs/core/crdt/escrow/bounded-counter.ts',
     find: 'return creditTo(debitOwn(escrow, action.side, action.by), action.to, action.side, action.by);',
     replace: 'return creditTo(escrow, action.to, action.side, action.by);',
-    spec: 'libs/core/crdt/escrow/bounded-counter.property.spec.ts',
-    test: 'INV-4: any causal order',
+    spec: 'libs/engine/escrow/escrow-transfers.spec.ts',
+    test: 'is transferred to another region by a client',
   },
   {
     rule: 'INV-12',
@@ -322,8 +321,8 @@ export const mutants = [
     file: 'libs/engine/overload/fair-share.ts',
     find: 'return own + shareOfFree * total <= (1 + shareOfFree) * max;',
     replace: 'return own > 0 && total <= max;',
-    spec: 'test/api/http/fairness.spec.ts',
-    test: 'of requests is refused, while others and operators',
+    spec: 'libs/engine/overload/fair-share.spec.ts',
+    test: 'has an eighth left for another client',
   },
   {
     rule: 'INV-15',
@@ -331,8 +330,8 @@ export const mutants = [
     file: 'libs/engine/runtime/memory-size.ts',
     find: '(typedArrayBytes + buffer.byteLength)',
     replace: 'typedArrayBytes',
-    spec: 'test/memory/engine.spec.ts',
-    test: 'counts the real memory of few events of large buffers',
+    spec: 'libs/engine/runtime/memory-size.spec.ts',
+    test: 'counts a whole buffer once',
   },
   {
     rule: 'INV-15',
@@ -433,7 +432,7 @@ export const mutants = [
     find: '!proofs.isProven(region, hash, proof)',
     replace: '(proof.length === 0 && !proofs.isProven(region, hash, proof))',
     spec: 'libs/engine/replication/receiver.spec.ts',
-    test: 'are rejected without a valid signature',
+    test: 'are rejected if only the signature in their proof is wrong',
   },
   {
     rule: '§3',
@@ -469,8 +468,8 @@ export const mutants = [
     file: 'libs/core/conflicts/footprints.ts',
     find: 'return count < this.pairsMax ? [entry, partner] : undefined;',
     replace: 'return [entry, partner];',
-    spec: 'libs/core/conflicts/conflicts.property.spec.ts',
-    test: 'INV-7: update-wins: finds the conflicts',
+    spec: 'libs/core/conflicts/conflicts.spec.ts',
+    test: 'only a limited number of events of one actor',
   },
   {
     rule: '§5',
@@ -561,8 +560,8 @@ export const mutants = [
     file: 'libs/core/lifecycle/region-state.ts',
     find: 'countOf(check.heartbeat)) > database.renewals',
     replace: 'countOf(check.heartbeat)) > 2 * database.renewals',
-    spec: 'libs/engine/lifecycle/database-guard.spec.ts',
-    test: 'stops when another region knows a later state',
+    spec: 'libs/core/lifecycle/region-state.spec.ts',
+    test: 'is ahead of the database, whatever the others say',
   },
   {
     rule: '§9',
@@ -669,8 +668,8 @@ export const mutants = [
     file: 'libs/engine/anti-entropy/anti-entropy.ts',
     find: 'actors.removed.has(source)',
     replace: 'false',
-    spec: 'libs/engine/region/unfinished-operations.spec.ts',
-    test: 'takes nothing from the returned region',
+    spec: 'libs/engine/lifecycle/removals.spec.ts',
+    test: 'does not pass on a write that the other regions have given up',
   },
   {
     rule: '§9',
@@ -725,7 +724,6 @@ export const mutants = [
     replace: 'sum += 0 * revision;',
     spec: 'libs/engine/region/revisions.spec.ts',
     test: 'although a delete has removed the field from its state',
-    seed: 189,
   },
   {
     rule: '§14',
@@ -744,7 +742,6 @@ export const mutants = [
     replace: 'start.events + above.length >= 0',
     spec: 'libs/engine/region/deleted-events.spec.ts',
     test: 'is rebuilt from it',
-    seed: 73,
   },
   {
     rule: '§16',
@@ -754,7 +751,6 @@ export const mutants = [
     replace: 'emptyVector) && !newest) return newest;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'deletes nothing that a region lacks',
-    seed: 86,
   },
   {
     rule: '§16',
@@ -764,7 +760,6 @@ export const mutants = [
     replace: '[0, 0]',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'deletes old events of types with a history',
-    seed: 457,
   },
   {
     rule: '§16',
@@ -774,7 +769,6 @@ export const mutants = [
     replace: 'next: this.stable(shard) }',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'leaves the past of the last days readable',
-    seed: 457,
   },
   {
     rule: '§16',
@@ -783,8 +777,7 @@ export const mutants = [
     find: 'if (this.isComplete(start, above) &&',
     replace: 'if ((start.events > 0 || this.isComplete(start, above)) &&',
     spec: 'libs/engine/region/deleted-events.spec.ts',
-    test: 'is not rebuilt from an older checkpoint',
-    seed: 73,
+    test: 'is not rebuilt in a batch from a checkpoint',
   },
   {
     rule: '§16',
@@ -794,7 +787,6 @@ export const mutants = [
     replace: 'if (lacking.size >= 0) return',
     spec: 'libs/engine/lifecycle/copy/database-copy.spec.ts',
     test: 'copies only after the command',
-    seed: 78,
   },
   {
     rule: '§16',
@@ -804,7 +796,6 @@ export const mutants = [
     replace: 'kept: keptEvents(type, emptyBase),',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'keeps the event of a value',
-    seed: 86,
   },
   {
     rule: '§16',
@@ -814,7 +805,6 @@ export const mutants = [
     replace: 'if (open.length >= 0) return undefined;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'holds its events during a dispute',
-    seed: 125,
   },
   {
     rule: '§16',
@@ -824,7 +814,6 @@ export const mutants = [
     replace: 'this.outdatedStart = emptyCheckpoint;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'holds its events during a dispute',
-    seed: 466,
   },
   {
     rule: '§16',
@@ -834,7 +823,6 @@ export const mutants = [
     replace: 'base ? emptyVector : unaffected',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'holds its events during a dispute',
-    seed: 466,
   },
   {
     rule: '§16',
@@ -844,7 +832,6 @@ export const mutants = [
     replace: 'if (events.length === 0) await sleep(this.context.clock, 50);',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'does not take them for lost commits',
-    seed: 86,
   },
   {
     rule: '§16',
@@ -854,7 +841,6 @@ export const mutants = [
     replace: 'return false;',
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'does not take them for lost commits',
-    seed: 420,
   },
   {
     rule: '§16',
@@ -908,7 +894,7 @@ export const mutants = [
     find: 'observed.size > 0 && isErased(',
     replace: 'observed.size < 0 && isErased(',
     spec: 'libs/engine/reads/erasure.spec.ts',
-    test: 'refuses a write from an earlier version',
+    test: 'rejects a write whose client had read the erased version',
   },
   {
     rule: '§17',
@@ -926,7 +912,7 @@ export const mutants = [
     find: 'this.complete(state, event, target.next)',
     replace: 'this.complete(state, event, target.upTo)',
     spec: 'libs/engine/retention/erasures.spec.ts',
-    test: 'are deleted after a week',
+    test: 'are all gone when the audit entry reports completion',
   },
   {
     rule: '§17',
@@ -979,8 +965,8 @@ export const mutants = [
     file: 'libs/core/conflicts/entity-conflicts.ts',
     find: '!covers(context, finalResolvers)',
     replace: '!covers(context, context)',
-    spec: 'libs/core/conflicts/resolutions.property.spec.ts',
-    test: 'conflicts are resolved by the event of the definition',
+    spec: 'libs/core/conflicts/entity-conflicts.spec.ts',
+    test: 'resolves a conflict as if it had arrived in time',
   },
   {
     rule: '§4',

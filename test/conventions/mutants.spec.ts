@@ -1,12 +1,14 @@
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { readText } from './repository.js';
+import { readText, repositoryRoot } from './repository.js';
 
 interface Mutant {
   readonly rule: string;
   readonly name: string;
   readonly file: string;
   readonly find: string;
+  readonly spec: string;
 }
 
 const { mutants } = (await import(join(import.meta.dirname, 'mutants.mjs'))) as {
@@ -16,6 +18,17 @@ const { mutants } = (await import(join(import.meta.dirname, 'mutants.mjs'))) as 
 it('the source of every mutant occurs exactly once in its file', () => {
   const places = ({ file, find }: Mutant): number => readText(file).split(find).length - 1;
   expect(mutants.filter((mutant) => places(mutant) !== 1).map(({ name }) => name)).toEqual([]);
+});
+
+const specs = [...new Set(mutants.map(({ spec }) => spec))];
+
+it('the test file of every mutant exists', () => {
+  expect(specs.filter((spec) => !existsSync(join(repositoryRoot, spec)))).toEqual([]);
+});
+
+it('no mutant depends on a property test, a simulation seed or a server', () => {
+  const isUnitTest = (spec: string): boolean => /^(libs|apps)\/.*(?<!\.(property|it))\.spec\.ts$/.test(spec);
+  expect(specs.filter((spec) => !isUnitTest(spec))).toEqual([]);
 });
 
 it('there is a mutant for each invariant and each section with a "Without it", and for nothing else', () => {
