@@ -1,6 +1,7 @@
 import { expect } from 'vitest';
 import { runSeeds, seedsFrom } from './seeds.js';
 import { faultKinds } from './world/faults.js';
+import type { Feature } from './world/swarm.js';
 
 /** Each of these must occur in some run. Otherwise the simulation does not test it. */
 const commonSituations = [
@@ -38,7 +39,40 @@ const commonSituations = [
   'events_redelivered_total',
   'missing_ranges_fetched_total',
   'policy_mismatch_total',
-];
+  'events_deleted_total',
+  'erasure',
+  'entity expired',
+  'damage repaired',
+  'database copied',
+] as const;
+
+/** The features that make a common situation likely. A situation that most runs can reach needs no entry. */
+const featuresFor: Partial<Record<(typeof commonSituations)[number], readonly Feature[]>> = {
+  'bounded read': ['levels'],
+  'session query in another region': ['queries', 'sessions'],
+  'query without a deleted entity': ['queries', 'deletes'],
+  'change of a page refused': ['pages'],
+  'change of a page undecided': ['pages'],
+  'page reloaded': ['pages'],
+  'response to a page lost': ['pages'],
+  'commit of dependent shards': ['causal'],
+  type_moving: ['moves'],
+  escrow_lapsed: ['leases'],
+  'forged event': ['liar'],
+  'malformed message': ['liar'],
+  'database destroyed': ['destruction'],
+  'restore of one database': ['restores'],
+  'event lost with its database': ['destruction'],
+  policy_mismatch_total: ['disputes'],
+  events_deleted_total: ['retention'],
+  erasure: ['erasures'],
+  'entity expired': ['expiry'],
+  'damage repaired': ['repair'],
+  'database copied': ['retention', 'destruction'],
+};
+
+/** A situation that one in four suitable runs reaches is missed by 40 such runs with a probability of 0.001%. */
+const extraRunsMax = 40;
 
 /** With fewer seeds, these may be missing by chance. */
 const seedsForAll = 200;
@@ -64,15 +98,10 @@ const rareSituations = [
   'unfinished move-type, back',
   'unfinished move-type, forward',
   'batches_fenced_total',
-  'events_deleted_total',
-  'erasure',
   'strong erasure',
   'concurrent change erased',
-  'entity expired',
   'verification under load',
-  'damage repaired',
   'base and row changed',
-  'database copied',
   'position expired',
   'retry in a quiet entity with a base',
   'old value overwritten unread',
@@ -82,10 +111,27 @@ const rareSituations = [
   'events_quarantined_total',
 ];
 
-/** Fails if a run has violated an invariant, or a required situation never occurred. */
+/**
+ * Fails if a run has violated an invariant, or a required situation never occurred.
+ *
+ * Each change of the engine changes what a seed reaches. So while a common situation is missing, the test runs further seeds
+ * that have the features for it.
+ */
 export async function expectSeedsToHold(first: number, count: number): Promise<void> {
-  const { failures, runsWith } = await runSeeds(seedsFrom(first, count));
-  expect(failures).toEqual([]);
+  const reached = new Set<string>();
+  const run = async (seeds: readonly number[]): Promise<void> => {
+    const { failures, runsWith } = await runSeeds(seeds);
+    expect(failures).toEqual([]);
+    for (const name of runsWith.keys()) reached.add(name);
+  };
+  await run(seedsFrom(first, count));
+  for (let extraRuns = 0, next = first + count; extraRuns < extraRunsMax; extraRuns += 1) {
+    const missing = commonSituations.filter((name) => !reached.has(name));
+    if (missing.length === 0) break;
+    const seeds = seedsFrom(next, 1, featuresFor[missing[extraRuns % missing.length]!]);
+    await run(seeds);
+    next = seeds[0]! + 1;
+  }
   const required = [...commonSituations, ...(count >= seedsForAll ? rareSituations : [])];
-  expect(required.filter((name) => !runsWith.has(name))).toEqual([]);
+  expect(required.filter((name) => !reached.has(name))).toEqual([]);
 }

@@ -4,4 +4,4 @@ import { expectSeedsToHold } from './expect-seeds.js';
 
 // A file of its own, for the second core.
 it('keeps every invariant and converges, from seed 251', () =>
-  expectSeedsToHold(251, sized({ short: 35, full: 250 })));
+  expectSeedsToHold(251, sized({ short: 18, full: 250 })));

@@ -11,11 +11,11 @@ export interface SeedsReport {
   readonly rarestPair: { readonly features: readonly [Feature, Feature]; readonly runs: number };
 }
 
-/** So many seeds from `first` on; with a feature, only those whose runs have it. */
-export function seedsFrom(first: number, count: number, feature?: Feature): readonly number[] {
+/** So many seeds from `first` on; with features, only those whose runs have all of them. */
+export function seedsFrom(first: number, count: number, wanted: readonly Feature[] = []): readonly number[] {
   const seeds: number[] = [];
   for (let seed = first; seeds.length < count; seed += 1)
-    if (feature === undefined || swarmOf(seed).has(feature)) seeds.push(seed);
+    if (wanted.every((feature) => swarmOf(seed).has(feature))) seeds.push(seed);
   return seeds;
 }
 

@@ -19,7 +19,7 @@ function parseOptions(): { readonly seeds: readonly number[]; readonly quiet: bo
     const isRange = Number.isSafeInteger(first) && Number.isSafeInteger(count) && count >= 1;
     const feature = features.find((name) => name === values.with);
     if (!isRange || feature !== values.with) return undefined;
-    return { seeds: seedsFrom(first, count, feature), quiet: values.quiet };
+    return { seeds: seedsFrom(first, count, feature && [feature]), quiet: values.quiet };
   } catch {
     return undefined;
   }
@@ -47,6 +47,7 @@ async function run({ seeds, quiet }: NonNullable<ReturnType<typeof parseOptions>
         .join(', ')}`,
     );
     print(`any two features shared at least ${rarestPair.runs} runs (${rarestPair.features.join(' and ')})`);
+    for (const failure of failures) print(`FAILED ${failure}`);
     print(`${count - failures.length} of ${count} seeds hold`);
   }
   return failures.length;
