@@ -131,7 +131,7 @@ describe('retention', () => {
     const countAt = async (index: number) =>
       (await world.run(world.region('eu').readAt(note, { atMillis: times[index]! }, wait))).value?.['count'];
     await expect(countAt(0)).rejects.toMatchObject({ code: 'history_compacted' });
-    expect(await countAt(19)).toBe(20);
+    expect(await countAt(19).catch(String)).toBe(20);
   });
 
   const damages: Readonly<Record<string, (table: ShardTable) => unknown>> = {
