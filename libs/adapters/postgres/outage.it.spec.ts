@@ -31,6 +31,8 @@ import {
   storedEvent,
   Writer,
 } from '@atoll/test/contracts/event-log/fixtures.js';
+import { indexedCart } from '@atoll/test/contracts/event-log/index-fixtures.js';
+import { lastWriterWins } from '@atoll/schema';
 import { startPgBouncer } from '@atoll/test/integration/pg-bouncer.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { startStack, type OwnedDevStack } from '@atoll/devstack/stack.js';
@@ -368,6 +370,15 @@ describe('a restart of Postgres after a crash', () => {
     await waiting;
     await expect(log.states([cart('0')], Infinity)).rejects.toBeInstanceOf(ServerUnchecked);
     await expect(log.cursors(true)).rejects.toBeInstanceOf(ServerUnchecked);
+    const { index } = indexedCart({ owner: lastWriterWins() }, { by: ['owner'] });
+    const reads = {
+      queryIndex: () => log.queryIndex({ index, where: ['ann'], order: 'asc', limit: 1 }),
+      listStates: () => log.listStates('cart', undefined, 1),
+      entityEvents: () => log.entityEvents(cart('0'), 0, new Map()),
+      entityHistory: () => log.entityHistory(cart('0'), 0, { limit: 1 }),
+    };
+    for (const [name, read] of Object.entries(reads))
+      await expect(read(), name).rejects.toBeInstanceOf(ServerUnchecked);
     await confirm(log);
     expect((await log.prepare(wanted)).entities).toHaveLength(25);
     await health;

@@ -103,7 +103,7 @@ async function rebuild(world: MemoryWorld, region: string): Promise<void> {
 }
 
 async function expectEqualRegions(world: MemoryWorld): Promise<void> {
-  await world.converged();
+  await expect(world.converged()).resolves.toBeUndefined();
   const entitiesIn = (region: string) =>
     new Map([...world.databases.get(region)!.entities].map(([key, { state }]) => [key, state]));
   for (const region of regions) {

@@ -166,6 +166,24 @@ describe('after a revision of a field, without a further write', () => {
   });
 });
 
+it('a region that learns a field together with its revision stores the same state of a deleted entity', async () => {
+  await write('us', { field: 'title', op: 'set', value: 'first' });
+  await world.run(world.region('us').submit({ entity: note, kind: 'delete', operations: [] }, wait));
+  await world.converged();
+  for (const region of ['eu', 'ap']) world.links.isolate(region, ['us']);
+  world.links.isolate('ap', ['eu']);
+  await deploy('us', addWinsSet());
+  await deploy('eu', counter());
+  world.links.reconnect('eu', ['us']);
+  await world.clock.advance(5_000);
+  await deploy('eu', addWinsSet());
+  world.links.healAll();
+  await world.clock.advance(10_000);
+  expect(revisions()).toEqual([1, 1, 1]);
+  const stateIn = (region: string) => world.databases.get(region)!.entities.get('note/1')!.state;
+  expect(stateIn('ap')).toBe(stateIn('us'));
+});
+
 const revisions = (): readonly unknown[] =>
   [...world.databases.values()].map(({ types }) => types.get('note')?.fields['tags']?.revision);
 

@@ -259,6 +259,35 @@ describe('the policy of a field', () => {
       expect(storedIn(world, region)).toBe(0);
     }
   });
+
+  it('gets a revision, and a retry counts once in the batch that updates a compacted entity', async ({
+    onTestFinished,
+  }) => {
+    const { world, deploy } = await startReleases();
+    await write(world, 'us', increment);
+    await write(world, 'us', increment, { kind: 'delete', operations: [] });
+    await world.clock.advance(historyMillis);
+    // The search for outdated entities must not find it first.
+    const search = vi
+      .spyOn(MemoryEventLog.prototype, 'listStates')
+      .mockRejectedValue(new LogUnavailable('timeout'));
+    onTestFinished(() => search.mockRestore());
+    await deploy('us', adds);
+    await deploy('eu', removes);
+    await deploy('us', removes);
+    // While the batch of another entity waits, both attempts are queued for the next one.
+    const resume = world.pauseReads('us');
+    const submit = (region: string, command: Command) => world.region(region).submit(command, wait);
+    const writes = [submit('us', world.incrementCommand('note', 'b', 1))];
+    await world.clock.advance(20);
+    const retried = { ...world.incrementCommand('note', 'a', 1), mutationId: world.newMutationId('us') };
+    writes.push(...regions.map((region) => submit(region, retried)));
+    await world.clock.advance(100);
+    resume();
+    await world.run(Promise.all(writes));
+    await world.converged();
+    for (const region of regions) expect(await valueIn(world, region), region).toMatchObject({ count: 1 });
+  });
 });
 
 describe('a region that has deleted its own events', () => {

@@ -1,0 +1,92 @@
+import { describe, expect, it } from 'vitest';
+import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { like, likesIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { sleep } from '../ports/clock.js';
+
+const entity = { type: 'likes', id: 'a' };
+const wait = { maxWaitMillis: 5_000 };
+/** Small, so that a short history is a long one. */
+const limits = { checkpointEvents: 32, rebuildEventsMax: 50, tailEventsMax: 16 };
+const historyEvents = 100;
+
+function started(regions: readonly string[]): Promise<MemoryWorld> {
+  return MemoryWorld.started({
+    regions,
+    limits,
+    shards: 1,
+    observe: (_region, ports) => {
+      const read = ports.log.entityEvents.bind(ports.log);
+      // Without a duration, an endless loop of reads would stop the simulated clock.
+      ports.log.entityEvents = (...args) => sleep(ports.clock, 10).then(() => read(...args));
+      return ports;
+    },
+  });
+}
+
+async function writeHistoryInUs(world: MemoryWorld): Promise<void> {
+  const submit = () => world.region('us').submit(world.incrementCommand(entity.type, entity.id, 1), wait);
+  await world.run(Promise.all(Array.from({ length: historyEvents }, submit)));
+}
+
+it.each([
+  ['eu', 'ap'],
+  ['ap', 'eu'],
+])(
+  'applies concurrent writes that wait behind a late duplicate: an increment of %s, then a title of %s',
+  async (first, second) => {
+    const world = await started(['us', 'eu', 'ap']);
+    const mutationId = world.newMutationId('us');
+    world.links.isolate('eu', ['us', 'ap']);
+    for (const region of ['us', 'eu']) await like(world, region, 'a', { mutationId });
+    await writeHistoryInUs(world);
+    const resume = world.pauseHistories('us');
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    // Both writes have seen everything else. Only in the order of their arrival may the later one have a conflict.
+    world.links.isolate('eu', ['ap']);
+    await like(world, first);
+    await world.clock.advance(20);
+    await like(world, second, 'a', { operations: [{ field: 'title', op: 'set', value: 'tea' }] });
+    await world.clock.advance(20);
+    resume();
+    await world.clock.advance(5_000);
+    const { value } = await world.run(world.region('us').read(entity, wait));
+    expect(value).toEqual({ count: historyEvents + 2, title: 'tea' });
+  },
+);
+
+describe('a command in a checkpoint, whose other attempt returns after an unnoticed restore', () => {
+  async function returned(): Promise<MemoryWorld> {
+    const world = await started(['us', 'eu']);
+    await world.clock.advance(1_000);
+    const snapshot = snapshotOf(world, 'eu');
+    const restoreKafka = world.clusters.cluster('eu').snapshot();
+    const mutationId = world.newMutationId('eu');
+    // Only the Kafka cluster of us keeps this attempt, and no heartbeat reports it.
+    const deliver = world.pauseDeliveries('us');
+    await like(world, 'eu', 'a', { mutationId });
+    world.stoppedDatabases.add('eu');
+    await world.clock.advance(100);
+    restoreKafka();
+    world.stoppedDatabases.delete('eu');
+    await world.restore('eu', snapshot);
+    await like(world, 'us', 'a', { mutationId });
+    await writeHistoryInUs(world);
+    const { checkpoints } = world.databases.get('us')!;
+    await world.clock.until(() => checkpoints.size > 0, 'us has a checkpoint');
+    deliver();
+    await world.clock.until(() => world.cursorOf('us', 'eu', 'likes', 'a').applied === 1, 'it is applied');
+    return world;
+  }
+
+  it('counts once in the current value', async () => {
+    expect(await likesIn(await returned(), 'us')).toBe(historyEvents + 1);
+  });
+
+  it('counts once in a point-in-time read', async () => {
+    const world = await returned();
+    const { dot } = await like(world, 'us');
+    const read = world.region('us').readPast(entity, { before: { dot, shard: 0 } }, wait);
+    expect((await world.run(read)).value?.count).toBe(historyEvents + 1);
+  });
+});
