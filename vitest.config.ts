@@ -80,7 +80,7 @@ export default defineConfig({
   test: {
     projects: [
       project('unit', {
-        include: ['{libs,apps}/**/*.spec.ts', 'test/{api,histories,transcripts}/**/*.spec.ts'],
+        include: ['{libs,apps}/**/*.spec.ts', 'test/{api,bench,histories,transcripts}/**/*.spec.ts'],
         exclude: ['**/*.{property,it}.spec.ts'],
         timeoutMillis: seconds(90),
         reuseWorkers: true,

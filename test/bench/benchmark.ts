@@ -1,10 +1,9 @@
 import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
-import type { StackRegion } from '@atoll/devstack/stack.js';
 import type { Contender } from './contender.js';
-import type { LoopResult } from './load/loops.js';
+import type { LoadResult } from './load/generator.js';
 import type { Plot } from './plot.js';
 import type { BenchServers } from './servers.js';
-import { ratioText, spreadText, type Spread } from './statistics.js';
+import { ratioText, type Spread } from './statistics.js';
 
 /** `smoke` runs every part for a moment, to check that it works. Its figures mean nothing. */
 export type Scale = 'full' | 'smoke';
@@ -25,6 +24,8 @@ export interface BenchmarkContext {
 
 export interface Benchmark {
   readonly name: string;
+  /** Whether its results are valid while other processes use the machine. Default: false. */
+  readonly allowsOtherWork?: boolean;
   run(context: BenchmarkContext): Promise<BenchmarkResult>;
 }
 
@@ -59,9 +60,8 @@ export function atLeast(what: string, ratio: Spread, least: number): Target {
   return { what, target: `>= ${least}`, measured: ratioText(ratio), reached };
 }
 
-export function atMost(what: string, value: Spread, most: number, unit = ''): Target {
-  const measured = unit === '' ? ratioText(value) : spreadText(value, ` ${unit}`);
-  return { what, target: `<= ${most} ${unit}`.trimEnd(), measured, reached: value.median <= most };
+export function atMost(what: string, ratio: Spread, most: number): Target {
+  return { what, target: `<= ${most}`, measured: ratioText(ratio), reached: ratio.median <= most };
 }
 
 export function none(what: string, count: number): Target {
@@ -91,14 +91,14 @@ export type Rounds<Slices> = { readonly [Name in keyof Slices]: readonly Slices[
 export async function alternate<Slices extends object>(
   { progress }: BenchmarkContext,
   rounds: number,
-  measures: { readonly [Name in keyof Slices]: (round: number) => Promise<Slices[Name]> },
+  measures: { readonly [Name in keyof Slices]: () => Promise<Slices[Name]> },
 ): Promise<Rounds<Slices>> {
   const names = Object.keys(measures) as (keyof Slices & string)[];
   const slices = new Map(names.map((name) => [name, [] as unknown[]]));
   for (let round = 0; round < rounds; round += 1) {
     for (const [at, name] of (round % 2 === 0 ? names : names.toReversed()).entries()) {
       progress(`round ${round + 1} of ${rounds}, ${name}`, (round + at / names.length) / rounds);
-      slices.get(name)?.push(await measures[name](round));
+      slices.get(name)?.push(await measures[name]());
     }
   }
   return Object.fromEntries(slices) as unknown as Rounds<Slices>;
@@ -121,19 +121,17 @@ export interface Slice {
 /**
  * Measures the rate and the cost per event of `work`.
  *
- * @param contenders the processes whose CPU time counts
- * @param region whose servers count. Default: the near one
+ * @param contenders the processes whose CPU time counts, beside that of the near region's servers
  */
-export async function measure<Result extends Pick<LoopResult, 'count' | 'seconds'>>(
+export async function measure<Result extends Pick<LoadResult, 'count' | 'seconds'>>(
   { servers }: BenchmarkContext,
   contenders: readonly Pick<Contender<object>, 'usage'>[],
   work: () => Promise<Result>,
-  region: StackRegion = servers.near,
 ): Promise<Result & Slice> {
   const read = async () => {
     const processes = await Promise.all(contenders.map((contender) => contender.usage()));
     const processMicros = processes.reduce((sum, { cpuMicros }) => sum + cpuMicros, 0);
-    return { processMicros, ...(await servers.usage(region)) };
+    return { processMicros, ...(await servers.usage(servers.near)) };
   };
   const before = await read();
   const result = await work();
@@ -143,7 +141,7 @@ export async function measure<Result extends Pick<LoopResult, 'count' | 'seconds
     return Number.isFinite(used) && result.count > 0 ? used / result.count : null;
   };
   const costs = {
-    processMicros: contenders.length === 0 ? null : perEvent('processMicros'),
+    processMicros: perEvent('processMicros'),
     postgresMicros: perEvent('postgresMicros'),
     kafkaMicros: perEvent('kafkaMicros'),
     walBytes: perEvent('walBytes'),

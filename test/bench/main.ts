@@ -10,25 +10,15 @@ import {
   type BenchmarkResult,
   type Scale,
 } from './benchmark.js';
-import { applyBenchmark } from './benchmarks/apply.js';
 import { capacityBenchmark } from './benchmarks/capacity.js';
 import { catchUpBenchmark } from './benchmarks/catch-up.js';
-import { conflictsBenchmark } from './benchmarks/conflicts.js';
-import { copyBenchmark } from './benchmarks/copy.js';
-import { retentionBenchmark } from './benchmarks/retention.js';
-import { distanceBenchmark } from './benchmarks/distance.js';
-import { growthBenchmark } from './benchmarks/growth.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
 import { lagBenchmark } from './benchmarks/lag.js';
 import { latencyBenchmark } from './benchmarks/latency.js';
 import { overloadBenchmark } from './benchmarks/overload.js';
-import { processesBenchmark } from './benchmarks/processes.js';
-import { readBenchmark } from './benchmarks/read.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
 import { sizingBenchmark } from './benchmarks/sizing.js';
 import { soakBenchmark } from './benchmarks/soak.js';
-import { stallBenchmark } from './benchmarks/stall.js';
-import { textBenchmark } from './benchmarks/text.js';
 import { writeBenchmark } from './benchmarks/write.js';
 import { describeMachine, loadAverage, machineCpuMicros, treeCpuMicros } from './machine.js';
 import { renderPlot } from './plot.js';
@@ -38,23 +28,13 @@ import { openServers, type BenchServers } from './servers.js';
 /** In the order in which they run. */
 const benchmarks: readonly Benchmark[] = [
   writeBenchmark,
-  readBenchmark,
   requestsBenchmark,
   indexesBenchmark,
-  applyBenchmark,
-  textBenchmark,
-  conflictsBenchmark,
   latencyBenchmark,
   capacityBenchmark,
   lagBenchmark,
-  distanceBenchmark,
-  stallBenchmark,
   catchUpBenchmark,
-  processesBenchmark,
   sizingBenchmark,
-  growthBenchmark,
-  retentionBenchmark,
-  copyBenchmark,
   overloadBenchmark,
   soakBenchmark,
 ];
@@ -134,7 +114,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
     const scale: Scale = options.smoke ? 'smoke' : 'full';
     const postgres = await servers.postgresSettings();
     const { driver, profile: profileDirectory, soak } = options;
-    for (const { name, run } of benchmarks.filter(
+    for (const { name, run, allowsOtherWork = false } of benchmarks.filter(
       (one) => options.only.length === 0 || options.only.includes(one.name),
     )) {
       const context = {
@@ -145,7 +125,8 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
         soak,
         progress: (step: string, share?: number) => progress(`${name}: ${step}`, share),
       } as const;
-      const result = { name, ...(await checkOtherWork(servers, () => withCleanUp(context, run))) };
+      const measure = () => withCleanUp(context, run);
+      const result = { name, ...(await (allowsOtherWork ? measure() : checkOtherWork(servers, measure))) };
       await servers.dropDatabases();
       results.push(result);
       if (process.stderr.isTTY) process.stderr.write(clearLine);

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { repositoryRoot } from '../paths.js';
+import { sized } from '../scenario-size.js';
 
 interface BenchReport {
   readonly machine: { readonly cores: number; readonly system: string };
@@ -16,13 +17,17 @@ interface BenchReport {
   }[];
 }
 
-/** The groups run at the same time. Those that delay or cut the links of the stack are in one group. */
-const groups = [
-  ['write', 'read', 'requests', 'indexes', 'apply', 'text', 'retention', 'copy'],
-  ['conflicts', 'latency', 'capacity', 'lag', 'growth'],
-  ['distance', 'stall', 'catch-up', 'processes', 'sizing', 'overload', 'soak'],
+/** The groups run at the same time. Benchmarks that use the links of the stack are in one group. */
+const allGroups = [
+  ['write', 'requests', 'indexes', 'latency', 'capacity', 'lag'],
+  ['catch-up', 'sizing', 'overload', 'soak'],
 ];
-const countsLostWrites = ['latency', 'lag', 'distance', 'stall', 'catch-up'];
+/**
+ * Both sizes run each benchmark with `--smoke`. The short size runs the three that use most of the shared code: `requests`
+ * has closed loops over each interface, `lag` open loops and replication, and `soak` the bundle of a region and the links.
+ */
+const groups = sized({ short: [['requests', 'lag'], ['soak']], full: allGroups });
+const countsLostWrites = ['latency', 'lag', 'catch-up'];
 const minute = 60_000;
 
 let directory: string;
@@ -101,6 +106,6 @@ describe('the benchmarks', () => {
     const { code, output } = await bench(['--only', 'nothing']);
     expect(code).toBe(2);
     const known = /there is no benchmark "nothing"; use (.*)/.exec(output)?.[1]?.split(', ');
-    expect(known?.sort(), 'each benchmark is in a group').toEqual(groups.flat().sort());
+    expect(known?.sort(), 'each benchmark is in a group').toEqual(allGroups.flat().sort());
   });
 });

@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import pg from 'pg';
 import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import {
@@ -97,6 +98,23 @@ it('two regions on kafkajs and one on the default driver lose no write through a
   await expectConverged();
   await expectKafkaCarriesAll();
   await expect.poll(() => Promise.all(regions.map(readsWithKafkajs))).toEqual([false, true, true]);
+});
+
+// An outbox that is read in commit order would wait for the transaction.
+it('replicates a write while an older transaction is open in both databases', async () => {
+  const sessions = ['us', 'ap'].map((region) => new pg.Client(suite.databaseUrl(region)));
+  try {
+    for (const session of sessions) {
+      await session.connect();
+      await session.query('begin; select pg_current_xact_id()');
+    }
+    await change('us', 'cart', { field: 'coupon', op: 'set', value: 'during a transaction' });
+    await expect
+      .poll(async () => (await at('ap').read({ type: 'cart', id: 'faults' })).value, patient)
+      .toMatchObject({ coupon: 'during a transaction' });
+  } finally {
+    await Promise.all(sessions.map((session) => session.end()));
+  }
 });
 
 it('is not ready while its database stores nothing, and names the error of Postgres', async () => {

@@ -1,5 +1,5 @@
 import { withCleanUp, type Benchmark, type BenchmarkContext } from '../benchmark.js';
-import { lateGenerators } from '../load/loops.js';
+import { lateGenerators } from '../load/lateness.js';
 import { lagSlice, startReplicatingPair, type LagSlice, type ReplicatingPair } from '../region/lag.js';
 import { regionSettings } from '../region/regions.js';
 import { latencyRow } from '../report.js';

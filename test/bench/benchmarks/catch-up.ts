@@ -1,8 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { measure, none, type Benchmark } from '../benchmark.js';
-import { lateGenerators, refusedCount } from '../load/loops.js';
+import { errorCount } from '../load/generator.js';
+import { lateGenerators } from '../load/lateness.js';
+import { startLoad, writesAtRate } from '../load/start-load.js';
 import { barsOf } from '../plot.js';
-import { linksOf, regionSettings, startGenerator, startRegion } from '../region/regions.js';
+import { linksOf, regionSettings, startRegion } from '../region/regions.js';
 import { latencyRow } from '../report.js';
 import { pairedRatios, ratioText, spreadOf, spreadText } from '../statistics.js';
 import { capacityOf } from './capacity.js';
@@ -36,10 +38,10 @@ export const catchUpBenchmark: Benchmark = {
       startRegion(context, nearSettings),
       startRegion(context, farSettings),
     ]);
-    const generator = await startGenerator(context, nearSettings);
+    const load = await startLoad(context, nearSettings, { hasPriority: true });
     context.progress('warming up');
-    await near.write({ inFlight: 256, seconds: 2, countMax: applyEvents / 4 });
-    await generator.pace({ perSecond, seconds: cutSeconds / 20 });
+    await near.write({ inFlight: 256, requests: applyEvents / 4 });
+    await load.run(writesAtRate({ perSecond, seconds: cutSeconds / 20 }));
 
     const receiveAll = async () => far.receive({ total: (await near.counts()).committed, withinMillis });
     /** Events per second, from the first to the last one of a backlog, without other load. */
@@ -47,7 +49,7 @@ export const catchUpBenchmark: Benchmark = {
       await receiveAll();
       const { committed } = await near.counts();
       await links.cut();
-      await near.write({ inFlight: 256, seconds: 120, countMax: applyEvents });
+      await near.write({ inFlight: 256, requests: applyEvents });
       await links.heal();
       await far.receive({ total: committed + 1, withinMillis });
       const { count, seconds } = await receiveAll();
@@ -61,8 +63,8 @@ export const catchUpBenchmark: Benchmark = {
       const applyPerSecond = await measureApplyRate();
       await links.cut();
       let isLoaded = true;
-      const load = measure(context, [near], () =>
-        generator.pace({ perSecond, seconds: cutSeconds + afterSecondsMax }),
+      const writing = measure(context, [near], () =>
+        load.run(writesAtRate({ perSecond, seconds: cutSeconds + afterSecondsMax })),
       ).finally(() => (isLoaded = false));
       await sleep(cutSeconds * 1000);
       const backlog = await countMissing();
@@ -74,8 +76,8 @@ export const catchUpBenchmark: Benchmark = {
           seconds = (performance.now() - healed) / 1000;
         else await sleep(100);
       }
-      await generator.stop();
-      const writes = await load;
+      await load.stop();
+      const writes = await writing;
       await receiveAll();
       const theoreticalSeconds =
         applyPerSecond > perSecond ? backlog / (applyPerSecond - perSecond) : Infinity;
@@ -124,7 +126,7 @@ export const catchUpBenchmark: Benchmark = {
         },
         none(
           'writes refused',
-          writes.reduce((sum, { refused }) => sum + refusedCount(refused), 0),
+          writes.reduce((sum, round) => sum + errorCount(round), 0),
         ),
       ],
       invalidBecause: lateGenerators({ Atoll: writes }),

@@ -1,7 +1,7 @@
 import { alternate, atLeast, atMost, measure, ratesOf, type Benchmark, type Slice } from '../benchmark.js';
 import { startContender } from '../contender.js';
 import { pageOrders } from '../load/orders.js';
-import type { openRequester } from '../load/requester.js';
+import { startLoad } from '../load/start-load.js';
 import type { openPlainHandler } from '../peers/plain-handler.js';
 import { regionSettings, startRegion } from '../region/regions.js';
 import { rateRow } from '../report.js';
@@ -29,16 +29,8 @@ export const indexesBenchmark: Benchmark = {
       new URL('../peers/plain-handler.js', import.meta.url),
       { postgresUrl: await context.servers.newDatabase(near) },
     );
-    const requester = await startContender<typeof openRequester>(
-      context,
-      new URL('../load/requester.js', import.meta.url),
-      {
-        urls: { atoll: `http://${settings.http}`, plain: await plain.url() },
-        region: settings.region,
-        grpc: settings.grpc,
-        documents: orders,
-      },
-    );
+    const load = await startLoad(context, settings, { documents: orders });
+    const url = await plain.url();
     context.progress('writing the orders');
     await plain.fillOrders({ orders });
     for (const type of ['order', 'indexedOrder'] as const)
@@ -55,9 +47,8 @@ export const indexesBenchmark: Benchmark = {
       'indexed field, no index': write('order', 'placedAt'),
       'indexed field, two indexes': write('indexedOrder', 'placedAt'),
       'query, plain handler': () =>
-        measure(context, [plain], () => requester.run({ kind: 'plain query', target: 'plain', ...queries })),
-      'query, Atoll': () =>
-        measure(context, [region], () => requester.run({ kind: 'HTTP query', target: 'atoll', ...queries })),
+        measure(context, [plain], () => load.run({ request: 'plain query', url, ...queries })),
+      'query, Atoll': () => measure(context, [region], () => load.run({ request: 'HTTP query', ...queries })),
     };
     context.progress('warming up');
     for (const warmUp of Object.values(measures)) await warmUp();

@@ -1,6 +1,6 @@
 import { alternate, none, type Benchmark, type Target } from '../benchmark.js';
 import { loadText } from '../load/documents.js';
-import { lateGenerators, SliceRepeater } from '../load/loops.js';
+import { lateGenerators, SliceRepeater } from '../load/lateness.js';
 import { startCarrier, type Carrier } from '../peers/carriers.js';
 import { measureRowSizes } from '../peers/tables.js';
 import { barsOf } from '../plot.js';

@@ -1,14 +1,10 @@
 import { measure, none, type Benchmark } from '../benchmark.js';
-import { lateGenerators, refusedCount } from '../load/loops.js';
+import { errorCount } from '../load/generator.js';
+import { lateGenerators } from '../load/lateness.js';
+import { startLoad, writesAtFullLoad, writesAtRate, type LoadProcess } from '../load/start-load.js';
 import { startPostgresLoop } from '../peers/start-postgres-loop.js';
 import { measureRowSizes } from '../peers/tables.js';
-import {
-  regionSettings,
-  startGenerator,
-  startRegion,
-  type Generator,
-  type Region,
-} from '../region/regions.js';
+import { regionSettings, startRegion, type Region } from '../region/regions.js';
 import { latencyRow } from '../report.js';
 import { query } from '../servers.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
@@ -54,12 +50,12 @@ export const latencyBenchmark: Benchmark = {
       startRegion(context, nearSettings),
       startRegion(context, farSettings),
     ]);
-    const [generator, farGenerator] = [
-      await startGenerator(context, nearSettings),
-      await startGenerator(context, farSettings),
+    const [load, farLoad] = [
+      await startLoad(context, nearSettings, { hasPriority: true }),
+      await startLoad(context, farSettings, { hasPriority: true }),
     ];
     context.progress('measuring the write rate');
-    const rate = await measureWriteRate(plan, generator, far);
+    const rate = await measureWriteRate(plan, load, far);
     const { postgresUrl } = nearSettings;
     const sizes = await measureRowSizes(postgresUrl);
     const peer = await startPostgresLoop(context, { operation: 'row', postgresUrl, sizes });
@@ -71,8 +67,8 @@ export const latencyBenchmark: Benchmark = {
     context.progress(`${Math.round(perSecond)} writes/s for ${seconds} s`);
     const before = await startCheckpoints(postgresUrl);
     const [writes, farWrites] = await Promise.all([
-      measure(context, [near], () => generator.pace({ perSecond, seconds, partSeconds })),
-      farGenerator.pace({ perSecond: rate * farShare, seconds }),
+      measure(context, [near], () => load.run(writesAtRate({ perSecond, seconds, partSeconds }))),
+      farLoad.run(writesAtRate({ perSecond: rate * farShare, seconds })),
     ]).finally(() => setCheckpointTimeout(postgresUrl, 'reset checkpoint_timeout'));
     const checkpoints = (await countCheckpoints(postgresUrl)) - before;
     commits.push(await commit());
@@ -100,7 +96,7 @@ export const latencyBenchmark: Benchmark = {
           measured: `${p99.toFixed(1)} ms (parts of ${partSeconds} s: ${partP99s}), ${(p99 / commitP99).toFixed(1)}x a single commit's ${commitP99.toFixed(1)} ms`,
           reached: p99 < targets.p99Millis || p99 <= targets.timesCommit * commitP99,
         },
-        none('writes refused', refusedCount(writes.refused)),
+        none('writes refused', errorCount(writes)),
       ],
       notes: [`${checkpoints} checkpoints`],
       invalidBecause: [
@@ -127,14 +123,14 @@ export const latencyBenchmark: Benchmark = {
 /** Writes per second until the other region has all of them. The first round warms up. */
 async function measureWriteRate(
   { rateRounds, rateSeconds: seconds }: (typeof plans)['full'],
-  generator: Generator,
+  load: LoadProcess,
   far: Region,
 ): Promise<number> {
   const rates: number[] = [];
   let total = 0;
   while (rates.length <= rateRounds) {
     const began = performance.now();
-    const { count } = await generator.saturate({ inFlight: 256, batch: 64, seconds });
+    const { count } = await load.run(writesAtFullLoad(seconds));
     total += count;
     await far.receive({ total, withinMillis: 120_000 });
     rates.push(count / ((performance.now() - began) / 1000));

@@ -3,8 +3,9 @@ import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { heapBytesDefault } from '@atoll/engine/ports/limits.js';
 import { memoryPerHeapByte } from '@atoll/region/config/settings.js';
 import { measure, none, type Benchmark } from '../benchmark.js';
-import { lateGenerators } from '../load/loops.js';
-import { linksOf, regionSettings, startGenerator, startRegion } from '../region/regions.js';
+import { lateGenerators } from '../load/lateness.js';
+import { startLoad, writesAtRate } from '../load/start-load.js';
+import { linksOf, regionSettings, startRegion } from '../region/regions.js';
 import { latencyRow } from '../report.js';
 import { spreadOf, spreadText, type Spread } from '../statistics.js';
 import { capacityOf } from './capacity.js';
@@ -34,21 +35,21 @@ export const overloadBenchmark: Benchmark = {
     const [nearSettings] = settings;
     if (near === undefined || far === undefined || nearSettings === undefined)
       throw new Error('the benchmark needs two regions');
-    const generator = await startGenerator(context, nearSettings);
+    const load = await startLoad(context, nearSettings, { hasPriority: true });
     const memoryMax = heapBytesDefault * memoryPerHeapByte;
 
     const run = async (name: string) => {
       context.progress(`${Math.round(perSecond)} writes/s for ${seconds} s, ${name}`);
       const residentBytes: number[] = [];
       let isLoaded = true;
-      const load = measure(context, [near], () =>
-        generator.pace({ perSecond, seconds, partSeconds }),
+      const writing = measure(context, [near], () =>
+        load.run(writesAtRate({ perSecond, seconds, partSeconds })),
       ).finally(() => (isLoaded = false));
       while (isLoaded) {
         residentBytes.push((await near.usage()).residentBytes);
         await sleep(sampleMillis);
       }
-      const writes = await load;
+      const writes = await writing;
       // The mean over the whole time, and the range of its parts. Later responses do not count.
       const parts = writes.parts.slice(0, Math.round(seconds / partSeconds));
       const shares = spreadOf(parts.map(({ count }) => count / partSeconds / capacity));
@@ -69,14 +70,14 @@ export const overloadBenchmark: Benchmark = {
     const phases = [allUp, await run('one region down')];
 
     const undocumented = phases
-      .flatMap(({ writes }) => Object.entries(writes.refused))
+      .flatMap(({ writes }) => Object.entries(writes.errors))
       .reduce((sum, [code, count]) => sum + (code in errorCatalogue ? 0 : count), 0);
     const highest = Math.max(...phases.flatMap(({ residentBytes }) => residentBytes));
     return {
       title: `${timesCapacity} times the capacity, ${Math.round(perSecond)} writes/s, for ${seconds} s each`,
       rows: phases.map(({ name, writes, goodput }) => {
         const { contender, cells } = latencyRow(name, [writes.latencyMillis], [writes]);
-        const refused = Object.entries(writes.refused).map(([code, count]) => `${code} ${count}`);
+        const refused = Object.entries(writes.errors).map(([code, count]) => `${code} ${count}`);
         return {
           contender,
           cells: {

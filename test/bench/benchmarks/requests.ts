@@ -1,7 +1,7 @@
 import { alternate, atMost, measure, type Benchmark, type Slice } from '../benchmark.js';
 import { startContender, type Contender } from '../contender.js';
-import type { LoopResult } from '../load/loops.js';
-import { requestBatch, type openRequester, type RequestKind } from '../load/requester.js';
+import type { RequestLoad } from '../load/load-process.js';
+import { startLoad } from '../load/start-load.js';
 import type { openConstantHandler } from '../peers/constant-handler.js';
 import type { openPlainHandler } from '../peers/plain-handler.js';
 import { regionSettings, startRegion } from '../region/regions.js';
@@ -14,16 +14,16 @@ const plans = {
 };
 
 const inFlight = 64;
+/** Changes or ids in one request of a batch. */
+const requestBatch = 16;
 const ratioTargets = { read: 2, write: 2 };
 
-const atollKinds = (['HTTP', 'gRPC', 'client'] as const).flatMap((by) =>
+const atollRequests = (['HTTP', 'gRPC', 'client'] as const).flatMap((by) =>
   (['read', 'write', 'batch of reads', 'batch of writes'] as const).map((what) => `${by} ${what}` as const),
 );
 
-interface Sender {
+interface Sender extends Pick<RequestLoad, 'request' | 'url'> {
   readonly service: Pick<Contender<object>, 'usage'>;
-  readonly kind: RequestKind;
-  readonly target: string;
 }
 
 /** What a request costs the service, which other work on the machine hardly changes. */
@@ -44,41 +44,39 @@ export const requestsBenchmark: Benchmark = {
         undefined as never,
       ),
     ]);
-    const requester = await startContender<typeof openRequester>(
-      context,
-      new URL('../load/requester.js', import.meta.url),
-      {
-        urls: { atoll: `http://${settings.http}`, plain: await plain.url(), constant: await constant.url() },
-        region: settings.region,
-        grpc: settings.grpc,
-        documents,
-      },
-    );
+    const load = await startLoad(context, settings, { documents });
+    const [plainUrl, constantUrl] = [await plain.url(), await constant.url()];
     context.progress('writing the documents');
-    await requester.fill({ target: 'atoll', kind: 'HTTP write' });
-    await requester.fill({ target: 'plain', kind: 'plain write' });
+    const eachDocument = { inFlight, requests: documents, keys: 'in turn' } as const;
+    await load.run({ ...eachDocument, request: 'HTTP write' });
+    await load.run({ ...eachDocument, request: 'plain write', url: plainUrl });
 
     const senders: Readonly<Record<string, Sender>> = {
-      'constant read': { service: constant, kind: 'plain read', target: 'constant' },
-      'constant write': { service: constant, kind: 'plain write', target: 'constant' },
-      'plain handler read': { service: plain, kind: 'plain read', target: 'plain' },
-      'plain handler write': { service: plain, kind: 'plain write', target: 'plain' },
+      'constant read': { service: constant, request: 'plain read', url: constantUrl },
+      'constant write': { service: constant, request: 'plain write', url: constantUrl },
+      'plain handler read': { service: plain, request: 'plain read', url: plainUrl },
+      'plain handler write': { service: plain, request: 'plain write', url: plainUrl },
       ...Object.fromEntries(
-        atollKinds.map((kind) => [`Atoll, ${kind}`, { service: region, kind, target: 'atoll' }]),
+        atollRequests.map((request) => [`Atoll, ${request}`, { service: region, request }]),
       ),
     };
-    for (const { kind, target } of Object.values(senders)) {
-      context.progress(`warming up, ${kind} of ${target}`);
-      await requester.run({ kind, target, inFlight, seconds: warmUpSeconds });
+    const measureRequests = ({ service, ...sender }: Sender, duration: number): Promise<Slice> =>
+      measure(context, [service], async () => {
+        const batch = sender.request.includes('batch') ? requestBatch : 1;
+        // A session sends the changes of one entity one after another.
+        const keys = sender.request === 'client batch of writes' ? 'distinct' : 'zipf';
+        const result = await load.run({ ...sender, batch, keys, inFlight, seconds: duration });
+        return { ...result, count: result.count / batch };
+      });
+    for (const [name, sender] of Object.entries(senders)) {
+      context.progress(`warming up, ${name}`);
+      await measureRequests(sender, warmUpSeconds);
     }
-    const rounds = await alternate<Record<string, Slice & LoopResult>>(
+    const rounds = await alternate<Record<string, Slice>>(
       context,
       count,
       Object.fromEntries(
-        Object.entries(senders).map(([name, { service, kind, target }]) => [
-          name,
-          () => measure(context, [service], () => requester.run({ kind, target, inFlight, seconds })),
-        ]),
+        Object.entries(senders).map(([name, sender]) => [name, () => measureRequests(sender, seconds)]),
       ),
     );
     const costsOf = (name: string): readonly number[] =>

@@ -3,16 +3,12 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StackRegion } from '@atoll/devstack/stack.js';
 import { none, withCleanUp, type Benchmark, type BenchmarkContext, type TableRow } from '../benchmark.js';
-import { batchChanges } from '../load/documents.js';
+import { errorCount } from '../load/generator.js';
+import type { RequestLoad } from '../load/load-process.js';
+import { startLoad } from '../load/start-load.js';
 import { ioBytes } from '../machine.js';
 import type { RegionSettings } from '../region/region-settings.js';
-import {
-  regionSettings,
-  startLibraryLoad,
-  startService,
-  untilSameCursors,
-  type Service,
-} from '../region/regions.js';
+import { regionSettings, startService, untilSameCursors, type Service } from '../region/regions.js';
 import { query } from '../servers.js';
 
 /** The load runs with the last number of shards, because Postgres cleans up after it for a while. */
@@ -28,6 +24,8 @@ const plans = {
   smoke: { shards: [16], idleSeconds: 0.1, documents: 100, warmUp: 10, perSecond: 100, seconds: 0.1 },
 };
 
+/** Changes in one batch of the client library. */
+const batchChanges = 100;
 const heapMebibytes = 1_024;
 const mebibyte = 2 ** 20;
 
@@ -97,31 +95,22 @@ async function measureIdle(context: BenchmarkContext, region: Measured, shards: 
 
 async function measureLoad(context: BenchmarkContext, regions: readonly [Measured, Measured]) {
   const { documents, warmUp, perSecond, seconds } = plans[context.scale];
-  const { region, http } = regions[0].settings;
-  const load = await startLibraryLoad(context, {
-    region,
-    url: `http://${http}`,
-    instances: 1,
-    direct: false,
-    documents,
-  });
+  const load = await startLoad(context, regions[0].settings, { documents });
+  const run = (requests: RequestLoad) => load.run({ ...requests, keys: 'in turn', allowsErrors: true });
   const replicated = () => untilSameCursors(regions.map(({ settings }) => settings));
   const rows: TableRow[] = [];
   let failed = 0;
-  const record = async (
-    name: string,
-    work: () => Promise<{ readonly count: number; readonly failed?: number }>,
-  ) => {
+  const record = async (name: string, requests: RequestLoad) => {
     context.progress(name);
     await replicated();
     const readSizes = () => Promise.all(regions.map((one) => readStored(context, one)));
     const readAll = () => Promise.all(regions.map((one) => readCounters(context, one)));
     // Reading the sizes costs processor time.
     const [sizesBefore, before] = [await readSizes(), await readAll()];
-    const result = await work();
+    const result = await run(requests);
     await replicated();
     const [after, sizesAfter] = [await readAll(), await readSizes()];
-    failed += result.failed ?? 0;
+    failed += errorCount(result);
     for (const [at, where] of ['here', 'other region'].entries()) {
       const cells = differences(
         { ...before[at], ...sizesBefore[at] },
@@ -131,14 +120,20 @@ async function measureLoad(context: BenchmarkContext, regions: readonly [Measure
       rows.push({ contender: `${name}, ${where}`, cells });
     }
   };
-  const batches = () => load.run({ kind: 'batch', inFlight: 4, seconds: Infinity, countMax: documents });
+  const batches = {
+    request: 'client batch of writes',
+    batch: batchChanges,
+    inFlight: 4,
+    requests: documents / batchChanges,
+  } as const;
   await record(`new entity, batches of ${batchChanges}`, batches);
   await record(`change, batches of ${batchChanges}`, batches);
   for (const kind of ['write', 'read'] as const) {
-    const atFullLoad = () => load.run({ kind, inFlight: 64, seconds: Infinity, countMax: warmUp });
-    await atFullLoad();
+    const request = `client ${kind}` as const;
+    const atFullLoad = { request, inFlight: 64, requests: warmUp };
+    await run(atFullLoad);
     await record(`${kind}, 64 in flight`, atFullLoad);
-    await record(`${kind}, ${perSecond}/s`, () => load.runAtRate({ kind, perSecond, seconds }));
+    await record(`${kind}, ${perSecond}/s`, { request, perSecond, seconds });
   }
   return { rows, failed };
 }

@@ -1,11 +1,11 @@
 import { none, type Benchmark } from '../benchmark.js';
-import { cartId, type CartResult } from '../load/cart-load.js';
-import { refusedCount } from '../load/loops.js';
+import { cartId, writeCarts, type CartResult } from '../load/carts.js';
+import { errorCount } from '../load/generator.js';
+import { FeedCounter, type FeedSettings } from '../region/feed-counter.js';
 import type { RegionSettings } from '../region/region-settings.js';
 import {
   linksOf,
   regionSettings,
-  startGenerator,
   startService,
   until,
   untilSameCursors,
@@ -28,6 +28,7 @@ const mebibyte = 2 ** 20;
 /** Memory over millions of writes, a third of them while a region is down. The regions run the bundle that users run. */
 export const soakBenchmark: Benchmark = {
   name: 'soak',
+  allowsOtherWork: true,
   async run(context) {
     const plan = { ...plans[context.scale], ...context.soak };
     const { changes, entities, heapMebibytes, stepChanges } = plan;
@@ -37,10 +38,15 @@ export const soakBenchmark: Benchmark = {
     const [near, far, third] = all;
     const start = (region: RegionSettings) => startService(context, region, heapMebibytes);
     const services = await Promise.all([start(near), start(far), start(third)]);
-    const generator = await startGenerator(context, near);
+    const follow = async (settings: FeedSettings): Promise<FeedCounter> => {
+      const counter = new FeedCounter(settings);
+      context.onEnd(() => Promise.resolve(counter.close()));
+      await counter.started;
+      return counter;
+    };
     const feedOf = ({ http }: RegionSettings, filter = '') => `http://${http}/v1/changes${filter}`;
-    const feed = await generator.follow({ url: feedOf(near) });
-    await generator.follow({ url: feedOf(far, `?type=cart&id=${cartId(0)}`) });
+    const feed = await follow({ url: feedOf(near) });
+    await follow({ url: feedOf(far, `?type=cart&id=${cartId(0)}`) });
 
     const whileAllRun = <Result>(work: Promise<Result>): Promise<Result> =>
       Promise.race([work, ...services.map(({ failed }) => failed)]);
@@ -49,7 +55,7 @@ export const soakBenchmark: Benchmark = {
     const writeUpTo = async (share: number, phase: string): Promise<void> => {
       for (const end = Math.round(changes * share); written < end;) {
         const to = Math.min(end, written + stepChanges);
-        const load = generator.writeCarts({ regions: [near, far], carts: entities, from: written, to });
+        const load = writeCarts({ regions: [near, far], carts: entities, from: written, to });
         const result = await whileAllRun(load);
         written = to;
         steps.push({ ...result, written });
@@ -61,9 +67,7 @@ export const soakBenchmark: Benchmark = {
     };
     const measureHeaps = async () => {
       await whileAllRun(untilSameCursors(all));
-      await whileAllRun(
-        until('the feed has all changes', async () => (await generator.notices(feed)) >= written),
-      );
+      await whileAllRun(until('the feed has all changes', () => Promise.resolve(feed.notices >= written)));
       for (const region of all)
         await whileAllRun(until('all events are stable', () => keepsNoEvents(region)));
       const memory = await Promise.all(services.map((service) => service.liveMemory()));
@@ -78,10 +82,10 @@ export const soakBenchmark: Benchmark = {
     await services[2].kill();
     const links = [servers.near, servers.far].map((other) => linksOf(context, [other, servers.third]));
     for (const link of links) await link.cut();
-    const stalled = await generator.follow({ url: feedOf(far), isStalled: true });
+    const stalled = await follow({ url: feedOf(far), isStalled: true });
     await writeUpTo(firstShare + downShare, 'one region down');
     const duringOutage = await Promise.all([services[0].liveMemory(), services[1].liveMemory()]);
-    await generator.unfollow(stalled);
+    stalled.close();
 
     for (const link of links) await link.heal();
     services[2] = await start(third);
@@ -100,9 +104,9 @@ export const soakBenchmark: Benchmark = {
       highestResidentBytes: resident[at] ?? NaN,
     }));
     const growth = Math.max(...regions.map((one) => one.lastHeapBytes / one.firstHeapBytes));
-    const refused: Record<string, number> = {};
-    for (const [code, count] of steps.flatMap((step) => Object.entries(step.refused)))
-      refused[code] = (refused[code] ?? 0) + count;
+    const errors: Record<string, number> = {};
+    for (const [code, count] of steps.flatMap((step) => Object.entries(step.errors)))
+      errors[code] = (errors[code] ?? 0) + count;
     const sum = (of: 'seconds' | 'repeated'): number => steps.reduce((total, step) => total + step[of], 0);
     return {
       title: `${changes} changes to ${entities} entities, a third of them while a region is down; heap limit ${heapMebibytes} MiB`,
@@ -127,9 +131,9 @@ export const soakBenchmark: Benchmark = {
       ],
       notes: [
         `no process exited; ${Math.round(changes / sum('seconds'))} changes/s; ${sum('repeated')} were also sent to a second region`,
-        `${refusedCount(refused)} attempts were refused and retried ${JSON.stringify(refused)}`,
+        `${errorCount({ errors })} attempts were refused and retried ${JSON.stringify(errors)}`,
       ],
-      figures: { plan, changesBetween: last.written - first.written, regions, totals, refused, steps },
+      figures: { plan, changesBetween: last.written - first.written, regions, totals, errors, steps },
     };
   },
 };

@@ -8,10 +8,11 @@ import {
   type Slice,
 } from '../benchmark.js';
 import { loadText } from '../load/documents.js';
+import { startLoad, writesAtFullLoad } from '../load/start-load.js';
 import { startPostgresLoop } from '../peers/start-postgres-loop.js';
 import { measureRowSizes } from '../peers/tables.js';
 import { barsOf } from '../plot.js';
-import { regionSettings, startGenerator, startRegion, type Region } from '../region/regions.js';
+import { regionSettings, startRegion, type Region } from '../region/regions.js';
 import { rateRow } from '../report.js';
 import { freeAddress } from '../servers.js';
 import { pairedRatios } from '../statistics.js';
@@ -33,7 +34,6 @@ const targets = { batchInsert: 0.6, batchInsertByRpc: 0.4, row: 5 };
 
 const insertConnections = 2;
 const insertBatches = [128, 512, 1024];
-const rpc = { inFlight: 256, batch: 64 };
 
 /**
  * Names of the contenders. Each is measured with several settings, and counts with the best one of each
@@ -53,10 +53,10 @@ export const writeBenchmark: Benchmark = {
     const plan = plans[context.scale];
     const { rounds: count, seconds, warmUpSeconds } = plan;
     context.progress('warming up');
-    const { single, shared, postgresUrl, generator } = await startRegions(context);
+    const { single, shared, postgresUrl, load } = await startRegions(context);
     await writeAll([single], { inFlight: plan.inFlight, seconds: warmUpSeconds });
     await writeAll(shared, { inFlight: plan.inFlight, seconds: warmUpSeconds * 2 });
-    await generator.saturate({ ...rpc, seconds: warmUpSeconds });
+    await load.run(writesAtFullLoad(warmUpSeconds));
     const sizes = await measureRowSizes(postgresUrl);
     const start = (operation: 'batch' | 'row') =>
       startPostgresLoop(context, { operation, postgresUrl, sizes });
@@ -73,7 +73,7 @@ export const writeBenchmark: Benchmark = {
       measures[`${names.atoll}, ${processes} x ${inFlight} in flight`] = () =>
         measure(context, regions, () => writeAll(regions, { inFlight, seconds }));
     }
-    measures[names.rpc] = () => measure(context, [single], () => generator.saturate({ ...rpc, seconds }));
+    measures[names.rpc] = () => measure(context, [single], () => load.run(writesAtFullLoad(seconds)));
     for (const size of insertBatches)
       measures[`${names.batch}, ${insertConnections} x ${size}`] = () =>
         measure(context, [batch], () => batch.run({ connections: insertConnections, batch: size, seconds }));
@@ -121,8 +121,8 @@ async function startRegions(context: BenchmarkContext) {
     startRegion(context, first, { processes: 2 }),
     startRegion(context, second, { processes: 2 }),
   ]);
-  const generator = await startGenerator(context, settings);
-  return { single, shared, generator, postgresUrl: settings.postgresUrl };
+  const load = await startLoad(context, settings, { hasPriority: true });
+  return { single, shared, load, postgresUrl: settings.postgresUrl };
 }
 
 /** @param inFlight writes per process */

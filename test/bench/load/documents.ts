@@ -8,9 +8,6 @@ export const documentsDefault = 100_000;
 const zipfExponent = 0.99;
 const bodyBytes = 256;
 
-/** Changes in one batch of the client library. */
-export const batchChanges = 100;
-
 /** For the titles and notes of benchmarks. */
 export const loadText = `${bodyBytes}-byte bodies, ${documentsDefault} documents, Zipf ${zipfExponent}`;
 

@@ -1,135 +1,168 @@
-import { raisePriority, serveContender } from '../contender.js';
-import { sharedMillis } from '../machine.js';
+/**
+ * The load generator of all benchmarks and their peers. It decides when a request is sent, and measures it.
+ * What a request is, the caller decides with a function.
+ *
+ * - An open loop sends at a fixed rate, whether or not earlier requests have a response. Use it for latencies.
+ *   A latency counts from the time at which the request was due, so a stalled server or a late generator cannot
+ *   hide a delay (no coordinated omission).
+ * - A closed loop keeps a fixed number of requests in flight. Use it for the highest rate, and for costs.
+ */
 import { percentilesOf, type Percentiles } from '../statistics.js';
-import { openBatchClient, type ChangeMessage } from './batch-client.js';
-import { FeedClient, writeCarts, type FeedSettings } from './cart-load.js';
-import { documentId, documentLoad } from './documents.js';
-import { closedLoop, openLoop, type LoopResult, type OpenLoop, type OpenLoopResult } from './loops.js';
 
-export interface GeneratorSettings {
-  /** `host:port` of the region's gRPC server. */
-  readonly grpc: string;
-}
-
-/** `count` and `latencyMillis` cover the successful writes, from their due time on. */
-export interface GeneratorResult extends LoopResult, OpenLoopResult {
-  /** Failed writes by error code. */
-  readonly refused: Readonly<Record<string, number>>;
-  /** The result in parts of `partSeconds`. */
-  readonly parts: readonly {
-    /** Successful writes whose response arrived in this part. */
-    readonly count: number;
-    /** Of the writes that were due in this part. */
-    readonly latencyMillis: Percentiles;
-  }[];
-}
-
-export interface PacedWrites extends OpenLoop {
+export interface OpenLoop {
+  /** Requests per second. */
+  readonly perSecond: number;
+  readonly seconds: number;
+  /** Also reports the result in parts of this length. */
   readonly partSeconds?: number;
 }
 
-export interface BatchedWrites {
-  readonly inFlight: number;
-  /** Writes per request. */
-  readonly batch: number;
+/** Ends after a time, or after a number of requests. */
+export type ClosedLoop = { readonly inFlight: number } & (
+  { readonly seconds: number } | { readonly requests: number }
+);
+
+export type Load = OpenLoop | ClosedLoop;
+
+/** A request has one operation, or several if it is a batch. */
+export interface Outcome {
+  /** Number of operations that succeeded. */
+  readonly count: number;
+  /** The error code of each operation that failed. */
+  readonly errors?: readonly string[];
+}
+
+/**
+ * Sends one request. Without an outcome, one operation has succeeded. An exception ends the load.
+ *
+ * @param index of the request, from 0
+ * @param worker in a closed loop, which of the `inFlight` workers sends it. In an open loop, 0
+ */
+export type Send = (index: number, worker: number) => Promise<Outcome | void>;
+
+interface Successes {
+  /** Operations that succeeded. */
+  readonly count: number;
+  /** Each operation that succeeded counts with the latency of its request. */
+  readonly latencyMillis: Percentiles;
+}
+
+export interface LoadResult extends Successes {
+  /** Until the last response. */
   readonly seconds: number;
+  /** Operations that failed, by error code. */
+  readonly errors: Readonly<Record<string, number>>;
+  /** How long after their due time the requests were sent. In a closed loop, 0. */
+  readonly lateMillis: Percentiles;
+  /** With `partSeconds`. An operation counts in the part of its response, and its latency in the part in which it was due. */
+  readonly parts: readonly Successes[];
 }
 
-/** One request per tick has all writes of that time, because a request costs more than the writes in it. */
-const tickMillis = 10;
-const requestWritesMax = 256;
-
-/** Writes over the public batch RPC. */
-export async function openGenerator({ grpc }: GeneratorSettings) {
-  raisePriority();
-  const client = openBatchClient(grpc);
-  const load = documentLoad();
-  const feeds: FeedClient[] = [];
-  let isStopped = false;
-  const nextChange = (): ChangeMessage => ({
-    type: 'document',
-    id: documentId(load.nextRank()),
-    operations: [{ field: 'body', op: 'set', argumentsJson: JSON.stringify({ value: load.nextBody() }) }],
-  });
-  return {
-    /** Writes at a fixed rate. */
-    async pace({ perSecond, seconds, partSeconds = seconds }: PacedWrites): Promise<GeneratorResult> {
-      isStopped = false;
-      const began = sharedMillis();
-      const latencies: number[] = [];
-      const parts: { count: number; latencies: number[] }[] = [];
-      const refused: Record<string, number> = {};
-      const partAt = (millis: number) => {
-        const index = Math.max(0, Math.floor((millis - began) / (partSeconds * 1000)));
-        while (parts.length <= index) parts.push({ count: 0, latencies: [] });
-        return parts[index] as (typeof parts)[number];
-      };
-      const requests = new Set<Promise<void>>();
-      let due: number[] = [];
-      const send = async (): Promise<void> => {
-        const sent = due;
-        due = [];
-        const { errors } = await client.write(sent.map(nextChange));
-        const now = sharedMillis();
-        for (const [at, error] of errors.entries()) {
-          const start = sent[at] ?? now;
-          if (error !== undefined) {
-            refused[error] = (refused[error] ?? 0) + 1;
-            continue;
-          }
-          latencies.push(now - start);
-          partAt(start).latencies.push(now - start);
-          partAt(now).count += 1;
-        }
-      };
-      const flush = (): void => {
-        if (due.length === 0) return;
-        const request = send().finally(() => requests.delete(request));
-        requests.add(request);
-      };
-      const start = (dueMillis: number): void => {
-        due.push(dueMillis);
-        if (due.length === requestWritesMax) flush();
-      };
-      const hooks = { start, flush, tickMillis, isStopped: () => isStopped };
-      const loop = await openLoop({ perSecond, seconds }, hooks);
-      await Promise.all(requests);
-      return {
-        ...loop,
-        count: latencies.length,
-        seconds: (sharedMillis() - began) / 1000,
-        latencyMillis: percentilesOf(latencies),
-        refused,
-        parts: parts.map((part) => ({ count: part.count, latencyMillis: percentilesOf(part.latencies) })),
-      };
-    },
-
-    /** Ends `pace` early. */
-    stop: () => Promise.resolve(void (isStopped = true)),
-
-    /** Writes as much as possible with a fixed number of writes in flight. */
-    async saturate({ inFlight, batch, seconds }: BatchedWrites): Promise<LoopResult> {
-      const result = await closedLoop({ inFlight: inFlight / batch, seconds }, async () => {
-        const { errors } = await client.write(Array.from({ length: batch }, nextChange));
-        const error = errors.find((code) => code !== undefined);
-        if (error !== undefined) throw new Error(`a write failed: ${error}`);
-      });
-      return { ...result, count: result.count * batch };
-    },
-
-    writeCarts,
-
-    /** Follows a change feed. @returns its number */
-    async follow(settings: FeedSettings): Promise<number> {
-      const feed = new FeedClient(settings);
-      await feed.started;
-      return feeds.push(feed) - 1;
-    },
-    notices: (feed: number) => Promise.resolve(feeds[feed]?.notices ?? 0),
-    unfollow: (feed: number) => Promise.resolve(feeds[feed]?.close()),
-
-    close: () => Promise.resolve(client.close()),
+/**
+ * Runs a load, and waits for all responses.
+ *
+ * @param stop ends the load early
+ * @throws the first exception of `send`
+ */
+export async function generateLoad(load: Load, send: Send, stop?: AbortSignal): Promise<LoadResult> {
+  const began = performance.now();
+  const recorder = new Recorder(began, 'perSecond' in load ? load.partSeconds : undefined);
+  const exceptions: unknown[] = [];
+  const isStopped = (): boolean => exceptions.length > 0 || stop?.aborted === true;
+  const request = async (index: number, worker: number, due: number): Promise<void> => {
+    try {
+      recorder.record(due, (await send(index, worker)) ?? oneSuccess);
+    } catch (error) {
+      exceptions.push(error);
+    }
   };
+  const run = { began, isStopped, request };
+  let late: readonly number[] = [];
+  if ('perSecond' in load) late = await runOpenLoop(load, run);
+  else await runClosedLoop(load, run);
+  if (exceptions.length > 0) throw exceptions[0];
+  const seconds = (performance.now() - began) / 1000;
+  return { ...recorder.summary(), seconds, lateMillis: percentilesOf(late) };
 }
 
-serveContender(openGenerator);
+/** The number of operations that failed. */
+export function errorCount({ errors }: Pick<LoadResult, 'errors'>): number {
+  return Object.values(errors).reduce((sum, count) => sum + count, 0);
+}
+
+const oneSuccess: Outcome = { count: 1 };
+
+interface Run {
+  readonly began: number;
+  readonly isStopped: () => boolean;
+  /** Sends and records a request. Never rejects. */
+  readonly request: (index: number, worker: number, due: number) => Promise<void>;
+}
+
+/** @returns how late each request was sent, in milliseconds */
+async function runOpenLoop({ perSecond, seconds }: OpenLoop, { began, isStopped, request }: Run) {
+  const requests = Math.round(perSecond * seconds);
+  const inFlight = new Set<Promise<unknown>>();
+  const late: number[] = [];
+  for (let index = 0; index < requests; index += 1) {
+    const due = began + ((index + 1) * 1000) / perSecond;
+    // The shortest timer takes a millisecond. Spinning instead would take a core from the contenders.
+    while (performance.now() < due)
+      await new Promise((resolve) => setTimeout(resolve, Math.max(1, due - performance.now())));
+    if (isStopped()) break;
+    late.push(performance.now() - due);
+    const sent: Promise<unknown> = request(index, 0, due).then(() => inFlight.delete(sent));
+    inFlight.add(sent);
+  }
+  await Promise.all(inFlight);
+  return late;
+}
+
+async function runClosedLoop(load: ClosedLoop, { began, isStopped, request }: Run): Promise<void> {
+  const end = 'seconds' in load ? began + load.seconds * 1000 : Infinity;
+  const requests = 'requests' in load ? load.requests : Infinity;
+  let next = 0;
+  const work = async (worker: number): Promise<void> => {
+    while (next < requests && performance.now() < end && !isStopped())
+      await request(next++, worker, performance.now());
+  };
+  await Promise.all(Array.from({ length: load.inFlight }, (_, worker) => work(worker)));
+}
+
+class Recorder {
+  private readonly latencies: number[] = [];
+  private readonly errors: Record<string, number> = {};
+  private readonly parts: { count: number; readonly latencies: number[] }[] = [];
+
+  constructor(
+    private readonly began: number,
+    private readonly partSeconds: number | undefined,
+  ) {}
+
+  record(due: number, { count, errors = [] }: Outcome): void {
+    const now = performance.now();
+    for (const code of errors) this.errors[code] = (this.errors[code] ?? 0) + 1;
+    const [duePart, responsePart] = [this.partAt(due), this.partAt(now)];
+    if (responsePart !== undefined) responsePart.count += count;
+    for (let operation = 0; operation < count; operation += 1) {
+      this.latencies.push(now - due);
+      duePart?.latencies.push(now - due);
+    }
+  }
+
+  summary(): Omit<LoadResult, 'seconds' | 'lateMillis'> {
+    return {
+      count: this.latencies.length,
+      latencyMillis: percentilesOf(this.latencies),
+      errors: this.errors,
+      parts: this.parts.map(({ count, latencies }) => ({ count, latencyMillis: percentilesOf(latencies) })),
+    };
+  }
+
+  private partAt(millis: number) {
+    if (this.partSeconds === undefined) return undefined;
+    const index = Math.floor((millis - this.began) / (this.partSeconds * 1000));
+    while (this.parts.length <= index) this.parts.push({ count: 0, latencies: [] });
+    return this.parts[index];
+  }
+}

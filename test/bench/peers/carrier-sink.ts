@@ -8,7 +8,7 @@ import { sharedMillis } from '../machine.js';
 import type { CarrierSourceSettings } from './carrier-source.js';
 import { peerQueries, sessionSettings, type PeerRow } from './tables.js';
 
-export type CarrierSinkSettings = Omit<CarrierSourceSettings, 'requestsMax'>;
+export type CarrierSinkSettings = Omit<CarrierSourceSettings, 'hasPriority'>;
 
 export interface AwaitedRows {
   readonly first: number;

@@ -2,9 +2,10 @@ import { Kafka, logLevel, type Message } from 'kafkajs';
 import '@atoll/adapters/kafka/kafkajs/patch-idle-timer.js';
 import pg from 'pg';
 import { hashToShard, shardsDefault } from '@atoll/core/events/sharding.js';
+import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import { raisePriority, serveContender } from '../contender.js';
 import { documentId, documentLoad } from '../load/documents.js';
-import { openLoop, type OpenLoop, type OpenLoopResult } from '../load/loops.js';
+import { generateLoad, type LoadResult, type OpenLoop } from '../load/generator.js';
 import { sharedMillis } from '../machine.js';
 import { peerQueries, type RowSizes } from './tables.js';
 
@@ -24,8 +25,7 @@ export interface CarrierSourceSettings {
   readonly sizes: RowSizes;
   readonly brokers: readonly string[];
   readonly topic: string;
-  /** Requests in flight to Kafka, for a pipeline. */
-  readonly requestsMax: number;
+  readonly hasPriority: boolean;
 }
 
 export interface PacedEvents extends OpenLoop {
@@ -33,7 +33,7 @@ export interface PacedEvents extends OpenLoop {
   readonly first: number;
 }
 
-export interface SentEvents extends OpenLoopResult {
+export interface SentEvents extends Pick<LoadResult, 'lateMillis'> {
   /** Per event, on the shared clock: when it was committed, or given to the producer. */
   readonly sentMillis: Float64Array;
 }
@@ -41,22 +41,20 @@ export interface SentEvents extends OpenLoopResult {
 interface Sender {
   /** @returns the time from which the lag counts */
   send(seq: number, id: string): Promise<number>;
-  /** Sends what is gathered. */
-  flush?(): void;
   close(): Promise<unknown>;
 }
 
 export async function openCarrierSource(settings: CarrierSourceSettings) {
-  raisePriority();
+  if (settings.hasPriority) raisePriority();
   const load = documentLoad();
   const sender = await (settings.kind === 'pipeline' ? openPipeline(settings) : openWriters(settings));
   return {
     async pace({ first, perSecond, seconds }: PacedEvents): Promise<SentEvents> {
-      const sending: Promise<number>[] = [];
-      const start = (): void =>
-        void sending.push(sender.send(first + sending.length, documentId(load.nextRank())));
-      const loop = await openLoop({ perSecond, seconds }, { start, flush: () => sender.flush?.() });
-      return { ...loop, sentMillis: Float64Array.from(await Promise.all(sending)) };
+      const sentMillis: number[] = [];
+      const { lateMillis } = await generateLoad({ perSecond, seconds }, async (index) => {
+        sentMillis[index] = await sender.send(first + index, documentId(load.nextRank()));
+      });
+      return { lateMillis, sentMillis: Float64Array.from(sentMillis) };
     },
     close: async () => void (await sender.close()),
   };
@@ -71,10 +69,10 @@ function messageOf(seq: number, id: string, value: Buffer): Message {
   return { partition, key: id, value, headers: { seq: String(seq) } };
 }
 
-/** Sends everything that has gathered in one request as soon as a producer is idle. */
-async function openPipeline({ brokers, topic, sizes, requestsMax }: CarrierSourceSettings): Promise<Sender> {
+/** Sends everything that has gathered in one request as soon as a producer is idle. It has as many requests in flight as Atoll. */
+async function openPipeline({ brokers, topic, sizes }: CarrierSourceSettings): Promise<Sender> {
   const kafka = openKafka({ brokers });
-  const producers = Array.from({ length: requestsMax }, () =>
+  const producers = Array.from({ length: limitsDefault.publishConnections }, () =>
     kafka.producer({ allowAutoTopicCreation: false }),
   );
   await Promise.all(producers.map((producer) => producer.connect()));
@@ -96,10 +94,11 @@ async function openPipeline({ brokers, topic, sizes, requestsMax }: CarrierSourc
     async send(seq, id) {
       const now = sharedMillis();
       messages.push(messageOf(seq, id, value));
+      // After the generator has sent all events that are due.
+      if (messages.length === 1) queueMicrotask(flush);
       await sent.promise;
       return now;
     },
-    flush,
     close: () => Promise.all(producers.map((producer) => producer.disconnect())),
   };
 }

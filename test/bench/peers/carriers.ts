@@ -1,8 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { startContender } from '../contender.js';
-import type { OpenLoop } from '../load/loops.js';
+import type { OpenLoop } from '../load/generator.js';
 import { arrivalMillisMax, type LagSlice } from '../region/lag.js';
 import { percentilesOf } from '../statistics.js';
 import type { openCarrierSink } from './carrier-sink.js';
@@ -15,10 +14,6 @@ export interface CarrierOptions {
   readonly sizes: RowSizes;
   /** Databases in which Atoll's tables exist. Default: new ones. */
   readonly databases?: { readonly fromUrl: string; readonly toUrl: string };
-  /** One Kafka cluster, as reachable from each end. Default: the far one. */
-  readonly brokers?: { readonly from: readonly string[]; readonly to: readonly string[] };
-  /** Requests in flight to Kafka. Default: as many as Atoll has. */
-  readonly requestsMax?: number;
 }
 
 /** Sends events at a fixed rate, and waits until all are durable at the other end. */
@@ -28,9 +23,8 @@ export type Carrier = (order: OpenLoop) => Promise<LagSlice>;
 export async function startCarrier(
   context: BenchmarkContext,
   kind: CarrierKind,
-  { sizes, databases, brokers, requestsMax = limitsDefault.publishConnections }: CarrierOptions,
+  { sizes, databases }: CarrierOptions,
 ): Promise<Carrier> {
-  const { far } = context.servers;
   const schema = `bench_${randomBytes(4).toString('hex')}`;
   const { fromUrl, toUrl } = databases ?? (await createDatabases(context));
   await createPeerTables(fromUrl, schema);
@@ -40,20 +34,17 @@ export async function startCarrier(
     if (await canReplicateBothWays(toUrl))
       await startNativeReplication(context, schema, { fromUrl: toUrl, toUrl: fromUrl });
   }
-  const { from, to } = brokers ?? { from: far.kafkaBrokers, to: far.kafkaBrokers };
-  const topic = await createTopic(from);
-  const settings = { kind, schema, sizes, topic };
+  const brokers = context.servers.far.kafkaBrokers;
+  const settings = { kind, schema, sizes, brokers, topic: await createTopic(brokers) };
   const [source, sink] = await Promise.all([
     startContender<typeof openCarrierSource>(context, new URL('./carrier-source.js', import.meta.url), {
       ...settings,
-      requestsMax,
       postgresUrl: fromUrl,
-      brokers: from,
+      hasPriority: context.scale === 'full',
     }),
     startContender<typeof openCarrierSink>(context, new URL('./carrier-sink.js', import.meta.url), {
       ...settings,
       postgresUrl: toUrl,
-      brokers: to,
     }),
   ]);
   let next = 1;
@@ -61,14 +52,14 @@ export async function startCarrier(
     const [first, count] = [next, Math.round(perSecond * seconds)];
     next += count;
     const withinMillis = seconds * 1000 + arrivalMillisMax;
-    const [{ started, lateMillis, sentMillis }, received] = await Promise.all([
+    const [{ lateMillis, sentMillis }, received] = await Promise.all([
       source.pace({ first, perSecond, seconds }),
       sink.receive({ first, count, withinMillis }),
     ]);
     const lags = received
       .map((time, at) => time - (sentMillis[at] ?? NaN))
       .filter((lag) => !Number.isNaN(lag));
-    return { started, lateMillis, lagMillis: percentilesOf(lags), lost: count - lags.length };
+    return { lateMillis, lagMillis: percentilesOf(lags), lost: count - lags.length };
   };
 }
 

@@ -3,13 +3,6 @@ import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { query } from '../servers.js';
 
-export interface NativeReplication {
-  resume(): Promise<unknown>;
-  pause(): Promise<unknown>;
-  /** `synchronous_commit` of the worker that applies changes. Postgres' default is `off`. */
-  setSynchronousCommit(value: 'on' | 'off'): Promise<unknown>;
-}
-
 /** Whether two databases can replicate to each other. Postgres 15 would send changes back to where they came from. */
 export async function canReplicateBothWays(url: string): Promise<boolean> {
   const [row] = await query(url, 'show server_version_num');
@@ -24,7 +17,7 @@ export async function startNativeReplication(
   { onEnd }: BenchmarkContext,
   schema: string,
   urls: { readonly fromUrl: string; readonly toUrl: string },
-): Promise<NativeReplication> {
+): Promise<void> {
   // Only a superuser may create subscriptions and replication connections.
   const [fromUrl, toUrl] = [superuserUrl(urls.fromUrl), superuserUrl(urls.toUrl)];
   const name = `bench_${randomBytes(4).toString('hex')}`;
@@ -36,10 +29,4 @@ export async function startNativeReplication(
   );
   // A replication slot that stays would keep the write-ahead log forever.
   onEnd(() => query(toUrl, `drop subscription ${name}`));
-  const alter = (change: string) => query(toUrl, `alter subscription ${name} ${change}`);
-  return {
-    resume: () => alter('enable'),
-    pause: () => alter('disable'),
-    setSynchronousCommit: (value) => alter(`set (synchronous_commit = ${value})`),
-  };
 }

@@ -1,13 +1,14 @@
 import { measure, type BenchmarkContext, type EventCosts } from '../benchmark.js';
 import { startContender, type ContenderOf } from '../contender.js';
-import { refusedCount, type OpenLoop, type OpenLoopResult } from '../load/loops.js';
+import { errorCount, type LoadResult, type OpenLoop } from '../load/generator.js';
+import { startLoad, writesAtRate, type LoadProcess } from '../load/start-load.js';
 import { percentilesOf, type Percentiles } from '../statistics.js';
 import type { openFeedReader } from './feed-reader.js';
 import type { RegionSettings } from './region-settings.js';
-import { startGenerator, startRegion, type Generator, type Region } from './regions.js';
+import { startRegion, type Region } from './regions.js';
 
 /** Replication to another region at a fixed rate. */
-export interface LagSlice extends OpenLoopResult {
+export interface LagSlice extends Pick<LoadResult, 'lateMillis'> {
   /** From the commit in one region until a reader in the other has the event. */
   readonly lagMillis: Percentiles;
   /** Writes that failed, and events that did not arrive. */
@@ -17,11 +18,11 @@ export interface LagSlice extends OpenLoopResult {
 }
 
 /**
- * Two regions, a generator that writes to the first, and a reader that follows the change feed of the second.
+ * Two regions, a load that writes to the first, and a reader that follows the change feed of the second.
  */
 export interface ReplicatingPair {
   readonly near: Region;
-  readonly generator: Generator;
+  readonly load: LoadProcess;
   readonly reader: ContenderOf<typeof openFeedReader>;
 }
 
@@ -39,23 +40,23 @@ export async function startReplicatingPair(
     third && startRegion(context, third),
   ]);
   const module = new URL('./feed-reader.js', import.meta.url);
-  const [generator, reader] = await Promise.all([
-    startGenerator(context, nearSettings),
+  const [load, reader] = await Promise.all([
+    startLoad(context, nearSettings, { hasPriority: true }),
     startContender<typeof openFeedReader>(context, module, { http: farSettings.http }),
   ]);
-  return { near, generator, reader };
+  return { near, load, reader };
 }
 
 export async function lagSlice(
   context: BenchmarkContext,
-  { near, generator, reader }: ReplicatingPair,
+  { near, load, reader }: ReplicatingPair,
   { perSecond, seconds }: OpenLoop,
 ): Promise<LagSlice> {
-  const slice = await measure(context, [near], () => generator.pace({ perSecond, seconds }));
+  const slice = await measure(context, [near], () => load.run(writesAtRate({ perSecond, seconds })));
   const { dots, millis } = await near.takeCommits();
   const received = await reader.receive({ dots, withinMillis: arrivalMillisMax });
   const lags = received.map((time, at) => time - (millis[at] ?? NaN)).filter((lag) => !Number.isNaN(lag));
-  const { started, lateMillis, count, refused, costs } = slice;
-  const lost = refusedCount(refused) + Math.max(0, count - lags.length);
-  return { started, lateMillis, lagMillis: percentilesOf(lags), lost, costs };
+  const { lateMillis, count, costs } = slice;
+  const lost = errorCount(slice) + Math.max(0, count - lags.length);
+  return { lateMillis, lagMillis: percentilesOf(lags), lost, costs };
 }

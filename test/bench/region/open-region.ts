@@ -1,6 +1,5 @@
 import { Module, type DynamicModule } from '@nestjs/common';
 import { createJsonLog } from '@atoll/adapters/metrics/json-log.js';
-import type { Timing } from '@atoll/engine/ports/limits.js';
 import type { RegionPorts, RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
@@ -39,7 +38,6 @@ class BenchAppModule {}
 export async function openRegion(
   regionSettings: RegionSettings,
   instrument: (ports: RegionPorts) => RegionPorts,
-  timing: Partial<Timing> = {},
 ): Promise<OpenRegion> {
   const { region } = regionSettings;
   const settings = await readSettings(environmentOf(regionSettings));
@@ -67,9 +65,7 @@ export async function openRegion(
           provide: ENGINE,
           inject: [ENGINE_PORTS, ENGINE_CONFIG],
           useFactory: (ports: RegionPorts, config: RegionProcessConfig) =>
-            withoutGuard(
-              createRegionProcess(instrument(ports), { ...config, timing: { ...config.timing, ...timing } }),
-            ),
+            withoutGuard(createRegionProcess(instrument(ports), config)),
         },
       ],
     },

@@ -3,24 +3,19 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { StackRegion } from '@atoll/devstack/stack.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { startContender, type ContenderOf } from '../contender.js';
-import type { openGenerator } from '../load/generator.js';
-import type { LibraryLoadSettings, openLibraryLoad } from '../load/library-load.js';
 import { freeAddress, query } from '../servers.js';
 import { environmentOf, type RegionSettings } from './region-settings.js';
 import type { openServiceProgram } from './service-program.js';
 import type { openRegionProgram, RegionProgramSettings } from './region-program.js';
 
 export type Region = ContenderOf<typeof openRegionProgram>;
-export type Generator = ContenderOf<typeof openGenerator>;
 
 export interface RegionOptions {
   /**
-   * Whether the regions reach each other through the links of the stack, which can be delayed and cut.
+   * Whether the regions reach each other through the links of the stack, which can be cut.
    * Default: false.
    */
   readonly throughLinks?: boolean;
-  /** Names of three characters, for measuring bytes. Default: long names, which no other benchmark uses. */
-  readonly shortNames?: boolean;
 }
 
 /**
@@ -30,17 +25,14 @@ export interface RegionOptions {
 export async function regionSettings<const Places extends readonly StackRegion[]>(
   { servers, driver }: BenchmarkContext,
   places: Places,
-  { throughLinks = false, shortNames = false }: RegionOptions = {},
+  { throughLinks = false }: RegionOptions = {},
 ): Promise<{ readonly [At in keyof Places]: RegionSettings }> {
   const suffix = randomBytes(4).toString('hex');
   const members = await Promise.all(
     places.map(async (place) => {
       const grpc = await freeAddress();
       if (throughLinks) await servers.stack.grpcTarget(place.region, Number(grpc.split(':')[1]));
-      const name = shortNames
-        ? `${place.region.slice(0, 1)}${suffix.slice(0, 2)}`
-        : `${place.region}-${suffix}`;
-      return { place, grpc, name };
+      return { place, grpc, name: `${place.region}-${suffix}` };
     }),
   );
   const settings = members.map(async (own): Promise<RegionSettings> => {
@@ -128,18 +120,6 @@ export async function startService(
   };
 }
 
-/** Starts a process that writes to a region over gRPC. */
-export function startGenerator(context: BenchmarkContext, { grpc }: RegionSettings): Promise<Generator> {
-  const module = new URL('../load/generator.js', import.meta.url);
-  return startContender<typeof openGenerator>(context, module, { grpc });
-}
-
-/** Starts a process that sends requests with `@atoll/client`. */
-export function startLibraryLoad(context: BenchmarkContext, settings: LibraryLoadSettings) {
-  const module = new URL('../load/library-load.js', import.meta.url);
-  return startContender<typeof openLibraryLoad>(context, module, settings);
-}
-
 /** Longer than a returning region needs for the events that it has missed in any benchmark. */
 const catchUpMillisMax = 3_600_000;
 const catchUpPollMillis = 100;
@@ -170,11 +150,7 @@ export function linksOf(
   const onAll = async (change: (link: (typeof links)[number]) => Promise<void>): Promise<void> => {
     for (const link of links) await change(link);
   };
-  const setDelay = (oneWayMillis: number): Promise<void> => onAll((link) => link.setDelay({ oneWayMillis }));
   const heal = (): Promise<void> => onAll((link) => link.heal());
-  onEnd(async () => {
-    await heal();
-    await setDelay(0);
-  });
-  return { cut: () => onAll((link) => link.cut()), heal, setDelay };
+  onEnd(heal);
+  return { cut: () => onAll((link) => link.cut()), heal };
 }

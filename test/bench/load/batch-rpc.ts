@@ -62,14 +62,14 @@ export interface BatchResult {
   readonly session: string | undefined;
 }
 
-export interface BatchClient {
+export interface BatchRpc {
   /** Calls the batch RPC. Never rejects. @param session a session token */
   write(changes: readonly ChangeMessage[], session?: string): Promise<BatchResult>;
   close(): void;
 }
 
 /** @param address `host:port` of a region's gRPC server */
-export function openBatchClient(address: string): BatchClient {
+export function openBatchRpc(address: string): BatchRpc {
   const client = new Client(address, credentials.createInsecure(), {
     'grpc-node.flow_control_window': responseWindowBytes,
   });

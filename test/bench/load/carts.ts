@@ -1,0 +1,95 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { newMutationId } from '@atoll/client';
+import { openBatchRpc, type BatchRpc, type ChangeMessage } from './batch-rpc.js';
+import { generateLoad, type LoadResult, type Send } from './generator.js';
+
+export interface CartWrites {
+  /** The regions that clients write to. `grpc` is `host:port`. */
+  readonly regions: readonly { readonly region: string; readonly grpc: string }[];
+  readonly carts: number;
+  /** Numbers of the changes, from 0. `to` is not included. */
+  readonly from: number;
+  readonly to: number;
+}
+
+/** `errors` are attempts that failed. Each change is retried until it is acknowledged. */
+export interface CartResult extends Pick<LoadResult, 'seconds' | 'errors'> {
+  /** Changes that were also sent to a second region, with the same mutation id. */
+  readonly repeated: number;
+}
+
+const sessions = 4;
+const requestChanges = 250;
+const linesPerCart = 3;
+/** Of every so many requests, the first changes are also sent to another region, as after a failover. */
+const repeatInterval = 10;
+const repeatedChanges = 10;
+const retryMillis = 200;
+/** A change that is refused for this long ends the load. */
+const refusedMillisMax = 120_000;
+
+/**
+ * Adds 1 to a line of each cart in turn. Each session moves between the regions. After six rounds each region has written each line,
+ * so the carts stop growing.
+ *
+ * @throws Error if a change is refused for two minutes
+ */
+export async function writeCarts({ regions, carts, from, to }: CartWrites): Promise<CartResult> {
+  const targets = regions.map(({ region, grpc }) => ({ region, client: openBatchRpc(grpc) }));
+  const targetAt = (index: number) => targets[index % targets.length] as (typeof targets)[number];
+  const tokens: (string | undefined)[] = [];
+  let repeated = 0;
+
+  const send: Send = async (index, session) => {
+    const first = from + index * requestChanges;
+    const length = Math.min(requestChanges, to - first);
+    const turn = Math.floor(first / carts) + Math.floor((first % carts) / requestChanges);
+    const { region, client } = targetAt(turn);
+    const changes = Array.from({ length }, (_, at) => changeOf(first + at, carts, region));
+    const isRepeated = Math.floor(first / requestChanges) % repeatInterval === 0;
+    const again = isRepeated ? changes.slice(0, repeatedChanges) : [];
+    repeated += again.length;
+    const [written, writtenAgain] = await Promise.all([
+      writeAll(client, changes, tokens[session]),
+      isRepeated ? writeAll(targetAt(turn + 1).client, again, tokens[session]) : undefined,
+    ]);
+    tokens[session] = written.token;
+    return { count: length, errors: [...written.errors, ...(writtenAgain?.errors ?? [])] };
+  };
+
+  try {
+    const requests = Math.ceil((to - from) / requestChanges);
+    const { seconds, errors } = await generateLoad({ inFlight: sessions, requests }, send);
+    return { seconds, errors, repeated };
+  } finally {
+    for (const { client } of targets) client.close();
+  }
+}
+
+/** Retries until all changes are written. @returns the new session token, and the error codes of all attempts */
+async function writeAll(client: BatchRpc, changes: readonly ChangeMessage[], token: string | undefined) {
+  const deadline = performance.now() + refusedMillisMax;
+  const errors: string[] = [];
+  for (let left = changes; ; await sleep(retryMillis)) {
+    const attempt = await client.write(left, token);
+    token = attempt.session ?? token;
+    errors.push(...attempt.errors.filter((code) => code !== undefined));
+    left = left.filter((_, at) => attempt.errors[at] !== undefined);
+    if (left.length === 0) return { token, errors };
+    if (performance.now() > deadline)
+      throw new Error(`changes are refused: ${[...new Set(errors)].join(', ')}`);
+  }
+}
+
+export const cartId = (index: number): string => `cart-${index}`;
+
+function changeOf(number: number, carts: number, region: string): ChangeMessage {
+  const key = `line-${Math.floor(number / carts) % linesPerCart}`;
+  const argumentsJson = JSON.stringify({ key, then: { op: 'increment', by: 1 } });
+  return {
+    type: 'cart',
+    id: cartId(number % carts),
+    operations: [{ field: 'lines', op: 'at', argumentsJson }],
+    mutationId: newMutationId(region),
+  };
+}
