@@ -161,7 +161,7 @@ function startProgress(): BenchmarkContext['progress'] {
   const began = performance.now();
   return (step, share) => {
     const seconds = ((performance.now() - began) / 1000).toFixed(0).padStart(4);
-    const percent = share === undefined ? '' : `${(share * 100).toFixed(0).padStart(3)} %  `;
+    const percent = share === undefined ? '' : `${(share * 100).toFixed(0).padStart(3)}%  `;
     const line = `${seconds} s  ${percent}${step}`;
     stderr.write(stderr.isTTY ? clearLine + line.slice(0, stderr.columns - 1) : `${line}\n`);
   };
@@ -180,7 +180,7 @@ async function checkOtherWork(
   const result = await run();
   const share = ((await otherMicros()) - before) / ((performance.now() - began) * 1000 * cpus().length);
   if (!(share > otherWorkMax)) return result;
-  const reason = `other processes used ${(share * 100).toFixed(0)} % of the CPU time`;
+  const reason = `other processes used ${(share * 100).toFixed(0)}% of the CPU time`;
   return { ...result, invalidBecause: [...(result.invalidBecause ?? []), reason] };
 }
 

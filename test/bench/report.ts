@@ -21,7 +21,7 @@ export function rateRow(
   };
 }
 
-/** Processor time of the service per request. */
+/** CPU time of the service per request. */
 export function costRow(contender: string, slices: readonly Slice[], ratio?: Spread): TableRow {
   const micros = slices.map(({ costs }) => costs.processMicros ?? NaN);
   const { low, high } = spreadOf(micros);

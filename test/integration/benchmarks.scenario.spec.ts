@@ -91,7 +91,7 @@ describe('the benchmarks', () => {
         expect(rows.length).toBeGreaterThan(1);
         expect(targets.length).toBeGreaterThan(0);
         expect(Object.keys(figures).length).toBeGreaterThan(0);
-        const lost = targets.filter(({ what }) => what.startsWith('writes refused'));
+        const lost = targets.filter(({ what }) => what.startsWith('writes rejected'));
         expect(
           lost.map(({ measured }) => measured),
           name,

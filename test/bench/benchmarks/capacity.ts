@@ -9,7 +9,7 @@ export interface Capacity {
   readonly perSecond: number;
   /** Short trials, which search the rate. */
   readonly trials: readonly Trial[];
-  /** Long trials, which confirm it; each 10 % below the previous one. */
+  /** Long trials, which confirm it; each 10% below the previous one. */
   readonly confirmations: readonly Trial[];
 }
 

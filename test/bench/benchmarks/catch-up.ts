@@ -10,25 +10,25 @@ import { pairedRatios, ratioText, spreadOf, spreadText } from '../statistics.js'
 import { capacityOf } from './capacity.js';
 
 const plans = {
-  full: { rounds: 2, cutSeconds: 60, afterSecondsMax: 60, applyEvents: 60_000 },
-  smoke: { rounds: 1, cutSeconds: 0.6, afterSecondsMax: 2, applyEvents: 500 },
+  full: { rounds: 2, partitionSeconds: 60, afterSecondsMax: 60, applyEvents: 60_000 },
+  smoke: { rounds: 1, partitionSeconds: 0.6, afterSecondsMax: 2, applyEvents: 500 },
 };
 
 const targets = { ratio: 1.5, p99Millis: 10 };
 const shareOfCapacity = 0.4;
 /**
- * A region has caught up when it lacks less than the writes of this time. Under load, some events are always
- * on their way.
+ * A region has caught up when it is missing fewer events than are written in this time. Under load, some
+ * events are always in transit.
  */
 const behindMillis = 200;
 const withinMillis = 180_000;
 
-/** The time a region needs to catch up after its links were cut, while the load continues. */
+/** The time a region needs to catch up after a network partition, while the load continues. */
 export const catchUpBenchmark: Benchmark = {
   name: 'catch-up',
   async run(context) {
     const plan = plans[context.scale];
-    const { cutSeconds, afterSecondsMax, applyEvents } = plan;
+    const { partitionSeconds, afterSecondsMax, applyEvents } = plan;
     const { perSecond: capacity } = await capacityOf(context);
     const perSecond = capacity * shareOfCapacity;
     const links = linksOf(context);
@@ -41,7 +41,7 @@ export const catchUpBenchmark: Benchmark = {
     const load = await startLoad(context, nearSettings, { hasPriority: true });
     context.progress('warming up');
     await near.write({ inFlight: 256, requests: applyEvents / 4 });
-    await load.run(writesAtRate({ perSecond, seconds: cutSeconds / 20 }));
+    await load.run(writesAtRate({ perSecond, seconds: partitionSeconds / 20 }));
 
     const receiveAll = async () => far.receive({ total: (await near.counts()).committed, withinMillis });
     /** Events per second, from the first to the last one of a backlog, without other load. */
@@ -64,9 +64,9 @@ export const catchUpBenchmark: Benchmark = {
       await links.cut();
       let isLoaded = true;
       const writing = measure(context, [near], () =>
-        load.run(writesAtRate({ perSecond, seconds: cutSeconds + afterSecondsMax })),
+        load.run(writesAtRate({ perSecond, seconds: partitionSeconds + afterSecondsMax })),
       ).finally(() => (isLoaded = false));
-      await sleep(cutSeconds * 1000);
+      await sleep(partitionSeconds * 1000);
       const backlog = await countMissing();
       await links.heal();
       const healed = performance.now();
@@ -98,7 +98,7 @@ export const catchUpBenchmark: Benchmark = {
     const text = (of: Parameters<typeof values>[0], digits = 1) =>
       spreadText(spreadOf(values(of)), '', digits);
     return {
-      title: `links cut for ${cutSeconds} s at ${Math.round(perSecond)} writes/s, ${shareOfCapacity * 100} % of the capacity; ${plan.rounds} rounds`,
+      title: `network partition of ${partitionSeconds} s at ${Math.round(perSecond)} writes/s, ${shareOfCapacity * 100}% of the capacity; ${plan.rounds} rounds`,
       rows: [
         { contender: 'catching up', cells: { seconds: text('seconds'), backlog: text('backlog', 0) } },
         {
@@ -125,13 +125,13 @@ export const catchUpBenchmark: Benchmark = {
           reached: p99.median < targets.p99Millis,
         },
         none(
-          'writes refused',
+          'writes rejected',
           writes.reduce((sum, round) => sum + errorCount(round), 0),
         ),
       ],
       invalidBecause: lateGenerators({ Atoll: writes }),
       plot: {
-        title: `Seconds to catch up after a cut of ${cutSeconds} s`,
+        title: `Seconds to catch up after a network partition of ${partitionSeconds} s`,
         unit: 's',
         bars: barsOf({ Atoll: values('seconds'), 'theoretical minimum': values('theoreticalSeconds') }),
       },

@@ -77,7 +77,7 @@ export const lagBenchmark: Benchmark = {
     const outbox = await startCarrier(context, 'outbox', { sizes, databases });
     const native = await startCarrier(context, 'native', { sizes });
     for (const carrier of [outbox, native]) await carrier({ perSecond, seconds: plan.warmUpSeconds.peer });
-    const shares = new Map(plan.shares.ofCapacity.map((share) => [`${share * 100} %`, share * capacity]));
+    const shares = new Map(plan.shares.ofCapacity.map((share) => [`${share * 100}%`, share * capacity]));
     const atShares = await run(shares, plan.shares.rounds, {
       Atoll: atoll,
       'the plain pipeline': pipeline,
@@ -105,7 +105,7 @@ export const lagBenchmark: Benchmark = {
       const what = `p99 / that of ${name}, at ${at}`;
       return { what, target: '< 1', measured: ratioText(times), reached: times.median < 1 };
     };
-    const timesP50 = ratio('the plain pipeline', '50 %', 'p50');
+    const timesP50 = ratio('the plain pipeline', '50%', 'p50');
     const atollSlices = Object.entries(rounds).flatMap(([name, slices]) =>
       name.startsWith('Atoll') ? slices : [],
     );
@@ -119,17 +119,17 @@ export const lagBenchmark: Benchmark = {
         ),
       ),
       targets: [
-        ...[...fixedRates.keys(), '50 %'].map(p99Target),
+        ...[...fixedRates.keys(), '50%'].map(p99Target),
         {
-          what: "p50 at 50 % / the plain pipeline's",
+          what: "p50 at 50% / the plain pipeline's",
           target: `<= ${targets.timesPipelineP50}`,
           measured: ratioText(timesP50),
           reached: timesP50.median <= targets.timesPipelineP50,
         },
-        ...(shares.has('70 %') ? [fasterThan('native logical replication', '70 %')] : []),
+        ...(shares.has('70%') ? [fasterThan('native logical replication', '70%')] : []),
         ...[...shares.keys()].map((share) => fasterThan('polling outbox, row by row', share)),
         none(
-          'writes refused or not received',
+          'writes rejected or not received',
           atollSlices.reduce((sum, { lost }) => sum + lost, 0),
         ),
       ],

@@ -79,7 +79,7 @@ export const latencyBenchmark: Benchmark = {
     const partP99s = spreadText(spreadOf(parts.map((part) => part.p99)));
     const range = ({ p50, p99: median, p999 }: Percentiles) => ({ median, low: p50, high: p999 });
     return {
-      title: `response times at ${Math.round(perSecond)} writes/s, ${share * 100} % of the rate at which both regions keep up, for ${seconds} s`,
+      title: `response times at ${Math.round(perSecond)} writes/s, ${share * 100}% of the rate at which both regions keep up, for ${seconds} s`,
       rows: [
         latencyRow('Atoll', [writes.latencyMillis], [writes]),
         latencyRow(`Atoll, parts of ${partSeconds} s`, parts),
@@ -96,7 +96,7 @@ export const latencyBenchmark: Benchmark = {
           measured: `${p99.toFixed(1)} ms (parts of ${partSeconds} s: ${partP99s}), ${(p99 / commitP99).toFixed(1)}x a single commit's ${commitP99.toFixed(1)} ms`,
           reached: p99 < targets.p99Millis || p99 <= targets.timesCommit * commitP99,
         },
-        none('writes refused', errorCount(writes)),
+        none('writes rejected', errorCount(writes)),
       ],
       notes: [`${checkpoints} checkpoints`],
       invalidBecause: [

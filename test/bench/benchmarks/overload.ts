@@ -63,7 +63,7 @@ export const overloadBenchmark: Benchmark = {
       return { name, writes, goodput, residentBytes, memoryGrowth };
     };
     const allUp = await run('all regions up');
-    // Before the cut, so that the region does not also lack the events of the first part.
+    // Before the network partition. Otherwise the region would also be missing events of the first phase.
     const { committed } = await near.counts();
     await far.receive({ total: committed, withinMillis: 30_000 }).catch(() => undefined);
     await links.cut();
@@ -77,12 +77,12 @@ export const overloadBenchmark: Benchmark = {
       title: `${timesCapacity} times the capacity, ${Math.round(perSecond)} writes/s, for ${seconds} s each`,
       rows: phases.map(({ name, writes, goodput }) => {
         const { contender, cells } = latencyRow(name, [writes.latencyMillis], [writes]);
-        const refused = Object.entries(writes.errors).map(([code, count]) => `${code} ${count}`);
+        const rejected = Object.entries(writes.errors).map(([code, count]) => `${code} ${count}`);
         return {
           contender,
           cells: {
             'goodput/s': (goodput.median * capacity).toFixed(0),
-            refused: refused.join(', '),
+            rejected: rejected.join(', '),
             ...cells,
           },
         };

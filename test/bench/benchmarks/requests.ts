@@ -87,7 +87,7 @@ export const requestsBenchmark: Benchmark = {
       return kind === undefined ? undefined : pairedRatios(costsOf(name), costsOf(`constant ${kind}`));
     };
     return {
-      title: `processor time of the service per request, one region, ${inFlight} in flight, ${count} rounds; ratio: to the constant`,
+      title: `CPU time of the service per request, one region, ${inFlight} in flight, ${count} rounds; ratio: to the constant`,
       rows: Object.entries(rounds).map(([name, slices]) => costRow(name, slices, toConstant(name))),
       targets: Object.entries(ratioTargets).map(([kind, most]) =>
         atMost(

@@ -105,7 +105,7 @@ async function measureLoad(context: BenchmarkContext, regions: readonly [Measure
     await replicated();
     const readSizes = () => Promise.all(regions.map((one) => readStored(context, one)));
     const readAll = () => Promise.all(regions.map((one) => readCounters(context, one)));
-    // Reading the sizes costs processor time.
+    // Reading the sizes costs CPU time.
     const [sizesBefore, before] = [await readSizes(), await readAll()];
     const result = await run(requests);
     await replicated();

@@ -67,7 +67,9 @@ export const soakBenchmark: Benchmark = {
     };
     const measureHeaps = async () => {
       await whileAllRun(untilSameCursors(all));
-      await whileAllRun(until('the feed has all changes', () => Promise.resolve(feed.notices >= written)));
+      await whileAllRun(
+        until('the feed has all changes', () => Promise.resolve(feed.notifications >= written)),
+      );
       for (const region of all)
         await whileAllRun(until('all events are stable', () => keepsNoEvents(region)));
       const memory = await Promise.all(services.map((service) => service.liveMemory()));
@@ -107,7 +109,7 @@ export const soakBenchmark: Benchmark = {
     const errors: Record<string, number> = {};
     for (const [code, count] of steps.flatMap((step) => Object.entries(step.errors)))
       errors[code] = (errors[code] ?? 0) + count;
-    const sum = (of: 'seconds' | 'repeated'): number => steps.reduce((total, step) => total + step[of], 0);
+    const sum = (of: 'seconds' | 'retried'): number => steps.reduce((total, step) => total + step[of], 0);
     return {
       title: `${changes} changes to ${entities} entities, a third of them while a region is down; heap limit ${heapMebibytes} MiB`,
       rows: regions.map((one) => ({
@@ -130,8 +132,8 @@ export const soakBenchmark: Benchmark = {
         none(wrongTotals, totals.filter((total) => total !== changes).length),
       ],
       notes: [
-        `no process exited; ${Math.round(changes / sum('seconds'))} changes/s; ${sum('repeated')} were also sent to a second region`,
-        `${errorCount({ errors })} attempts were refused and retried ${JSON.stringify(errors)}`,
+        `no process exited; ${Math.round(changes / sum('seconds'))} changes/s; ${sum('retried')} were also sent to a second region`,
+        `${errorCount({ errors })} attempts were rejected and retried ${JSON.stringify(errors)}`,
       ],
       figures: { plan, changesBetween: last.written - first.written, regions, totals, errors, steps },
     };

@@ -20,7 +20,7 @@ import { pairedRatios } from '../statistics.js';
 /** `inFlight`: writes per process. More do not help a region with a single process. */
 const plans = {
   full: { rounds: 7, warmUpSeconds: 8, seconds: 2.5, connections: [1, 8, 32, 64], inFlight: 1024 },
-  // Twice as many fit into a congested queue, so a busy machine refuses none.
+  // Twice as many fit into a congested queue, so a busy machine rejects none.
   smoke: {
     rounds: 1,
     warmUpSeconds: 0.3,

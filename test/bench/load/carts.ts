@@ -15,30 +15,30 @@ export interface CartWrites {
 /** `errors` are attempts that failed. Each change is retried until it is acknowledged. */
 export interface CartResult extends Pick<LoadResult, 'seconds' | 'errors'> {
   /** Changes that were also sent to a second region, with the same mutation id. */
-  readonly repeated: number;
+  readonly retried: number;
 }
 
 const sessions = 4;
 const requestChanges = 250;
 const linesPerCart = 3;
-/** Of every so many requests, the first changes are also sent to another region, as after a failover. */
-const repeatInterval = 10;
-const repeatedChanges = 10;
+/** One of this many requests retries its first changes in another region, as after a failover. */
+const requestsPerRetry = 10;
+const retriedChanges = 10;
 const retryMillis = 200;
-/** A change that is refused for this long ends the load. */
-const refusedMillisMax = 120_000;
+/** A change that is rejected for this long ends the load. */
+const rejectedMillisMax = 120_000;
 
 /**
  * Adds 1 to a line of each cart in turn. Each session moves between the regions. After six rounds each region has written each line,
  * so the carts stop growing.
  *
- * @throws Error if a change is refused for two minutes
+ * @throws Error if a change is rejected for two minutes
  */
 export async function writeCarts({ regions, carts, from, to }: CartWrites): Promise<CartResult> {
   const targets = regions.map(({ region, grpc }) => ({ region, client: openBatchRpc(grpc) }));
   const targetAt = (index: number) => targets[index % targets.length] as (typeof targets)[number];
   const tokens: (string | undefined)[] = [];
-  let repeated = 0;
+  let retried = 0;
 
   const send: Send = async (index, session) => {
     const first = from + index * requestChanges;
@@ -46,12 +46,12 @@ export async function writeCarts({ regions, carts, from, to }: CartWrites): Prom
     const turn = Math.floor(first / carts) + Math.floor((first % carts) / requestChanges);
     const { region, client } = targetAt(turn);
     const changes = Array.from({ length }, (_, at) => changeOf(first + at, carts, region));
-    const isRepeated = Math.floor(first / requestChanges) % repeatInterval === 0;
-    const again = isRepeated ? changes.slice(0, repeatedChanges) : [];
-    repeated += again.length;
+    const isRetried = Math.floor(first / requestChanges) % requestsPerRetry === 0;
+    const again = isRetried ? changes.slice(0, retriedChanges) : [];
+    retried += again.length;
     const [written, writtenAgain] = await Promise.all([
       writeAll(client, changes, tokens[session]),
-      isRepeated ? writeAll(targetAt(turn + 1).client, again, tokens[session]) : undefined,
+      isRetried ? writeAll(targetAt(turn + 1).client, again, tokens[session]) : undefined,
     ]);
     tokens[session] = written.token;
     return { count: length, errors: [...written.errors, ...(writtenAgain?.errors ?? [])] };
@@ -60,7 +60,7 @@ export async function writeCarts({ regions, carts, from, to }: CartWrites): Prom
   try {
     const requests = Math.ceil((to - from) / requestChanges);
     const { seconds, errors } = await generateLoad({ inFlight: sessions, requests }, send);
-    return { seconds, errors, repeated };
+    return { seconds, errors, retried };
   } finally {
     for (const { client } of targets) client.close();
   }
@@ -68,7 +68,7 @@ export async function writeCarts({ regions, carts, from, to }: CartWrites): Prom
 
 /** Retries until all changes are written. @returns the new session token, and the error codes of all attempts */
 async function writeAll(client: BatchRpc, changes: readonly ChangeMessage[], token: string | undefined) {
-  const deadline = performance.now() + refusedMillisMax;
+  const deadline = performance.now() + rejectedMillisMax;
   const errors: string[] = [];
   for (let left = changes; ; await sleep(retryMillis)) {
     const attempt = await client.write(left, token);
@@ -77,7 +77,7 @@ async function writeAll(client: BatchRpc, changes: readonly ChangeMessage[], tok
     left = left.filter((_, at) => attempt.errors[at] !== undefined);
     if (left.length === 0) return { token, errors };
     if (performance.now() > deadline)
-      throw new Error(`changes are refused: ${[...new Set(errors)].join(', ')}`);
+      throw new Error(`changes are rejected: ${[...new Set(errors)].join(', ')}`);
   }
 }
 

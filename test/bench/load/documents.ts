@@ -2,8 +2,8 @@
 export const documentsDefault = 100_000;
 
 /**
- * The document of rank r is chosen with weight 1 / r^zipfExponent: 8 % of the writes go to the first of 100
- * 000, 42 % to the first hundred.
+ * The document of rank r is chosen with weight 1 / r^zipfExponent: 8% of the writes go to the first of
+ * 100,000, 42% to the first hundred.
  */
 const zipfExponent = 0.99;
 const bodyBytes = 256;

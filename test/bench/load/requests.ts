@@ -1,7 +1,7 @@
 import { Agent, request as sendHttp } from 'node:http';
 import { AtollError, connectAtoll } from '@atoll/client';
 import { GrpcTestClient } from '../../api/grpc-client.js';
-import type declaration from '../region/entity-types.js';
+import type schema from '../region/entity-types.js';
 import { openBatchRpc } from './batch-rpc.js';
 import type { Outcome } from './generator.js';
 import { customerOf, pageOrders } from './orders.js';
@@ -29,7 +29,7 @@ export function openRequests({ region, http, grpc, documents }: RequestSettings,
   const agent = new Agent({ keepAlive: true });
   const rpc = new GrpcTestClient(grpc);
   const batchRpc = openBatchRpc(grpc);
-  const atoll = connectAtoll<typeof declaration>({
+  const atoll = connectAtoll<typeof schema>({
     regions: { [region]: `http://${http}` },
     nearest: region,
     direct: false,

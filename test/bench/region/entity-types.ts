@@ -11,7 +11,7 @@ const orderFields = {
 };
 
 /** `document` is what most benchmarks write to. The orders are for `indexes`, and the carts for `soak`. */
-const declaration = defineAtoll({
+const schema = defineAtoll({
   entities: {
     document: entity({ fields: { body: lastWriterWins(bodies) } }),
     order: entity({ fields: orderFields }),
@@ -25,6 +25,6 @@ const declaration = defineAtoll({
     cart: entity({ fields: { lines: addWinsMap(counter()) } }),
   },
 });
-export default declaration;
+export default schema;
 
-export const benchTypes = declaration.entityTypes;
+export const benchTypes = schema.entityTypes;

@@ -7,11 +7,11 @@ export interface FeedSettings {
   readonly isStalled?: boolean;
 }
 
-const noticeMark = '\nevent: change\n';
+const notificationHeader = '\nevent: change\n';
 
-/** A client of a change feed that counts the notices. */
+/** A client of a change feed that counts the change notifications. */
 export class FeedCounter {
-  notices = 0;
+  notifications = 0;
   private readonly request: ClientRequest;
   /** Resolves when the feed has all later changes. */
   readonly started: Promise<void>;
@@ -25,9 +25,9 @@ export class FeedCounter {
       if (isStalled) return;
       let rest = '';
       response.setEncoding('latin1').on('data', (chunk: string) => {
-        const parts = (rest + chunk).split(noticeMark);
-        this.notices += parts.length - 1;
-        rest = parts.at(-1)?.slice(-noticeMark.length) ?? '';
+        const parts = (rest + chunk).split(notificationHeader);
+        this.notifications += parts.length - 1;
+        rest = parts.at(-1)?.slice(-notificationHeader.length) ?? '';
       });
     }).on('error', reject);
   }

@@ -156,7 +156,7 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
 async function waitForShards(engine: RegionProcess, share: number): Promise<ReadonlySet<number>> {
   for (;;) {
     const { owned } = await engine.localStatus();
-    // A region with a new database refuses requests until the other regions have accepted it.
+    // A region with a new database rejects requests until the other regions have accepted it.
     if (owned.length === share && engine.refusal === undefined) return new Set(owned);
     await sleep(50);
   }

@@ -12,7 +12,7 @@ export type Region = ContenderOf<typeof openRegionProgram>;
 
 export interface RegionOptions {
   /**
-   * Whether the regions reach each other through the links of the stack, which can be cut.
+   * Whether the regions reach each other through the links of the stack, which can simulate a network partition.
    * Default: false.
    */
   readonly throughLinks?: boolean;
@@ -28,21 +28,21 @@ export async function regionSettings<const Places extends readonly StackRegion[]
   { throughLinks = false }: RegionOptions = {},
 ): Promise<{ readonly [At in keyof Places]: RegionSettings }> {
   const suffix = randomBytes(4).toString('hex');
-  const members = await Promise.all(
+  const regions = await Promise.all(
     places.map(async (place) => {
       const grpc = await freeAddress();
       if (throughLinks) await servers.stack.grpcTarget(place.region, Number(grpc.split(':')[1]));
       return { place, grpc, name: `${place.region}-${suffix}` };
     }),
   );
-  const settings = members.map(async (own): Promise<RegionSettings> => {
+  const settings = regions.map(async (own): Promise<RegionSettings> => {
     const from = own.place.region;
-    const others = members.filter((member) => member !== own);
+    const others = regions.filter((other) => other !== own);
     return {
       region: own.name,
       postgresUrl: await servers.newDatabase(own.place),
       kafka: Object.fromEntries(
-        members.map(({ name, place }) => [
+        regions.map(({ name, place }) => [
           name,
           throughLinks ? place.kafkaBrokersFrom(from) : place.kafkaBrokers,
         ]),
@@ -81,7 +81,7 @@ export type Service = Awaited<ReturnType<typeof startService>>;
 
 const readyPollMillis = 50;
 
-/** Starts the program that users run, with no other setting for its memory than a heap limit. Resolves when it is ready. */
+/** Starts the bundle that users run, with no other setting for its memory than a heap limit. Resolves when it is ready. */
 export async function startService(
   context: BenchmarkContext,
   region: RegionSettings,
