@@ -1,5 +1,5 @@
 import { withCleanUp, type Benchmark, type BenchmarkContext } from '../benchmark.js';
-import { lateGenerators } from '../load/loops.js';
+import { lateGenerators } from '../load/lateness.js';
 import { lagSlice, startReplicatingPair, type LagSlice, type ReplicatingPair } from '../region/lag.js';
 import { regionSettings } from '../region/regions.js';
 import { latencyRow } from '../report.js';
@@ -9,7 +9,7 @@ export interface Capacity {
   readonly perSecond: number;
   /** Short trials, which search the rate. */
   readonly trials: readonly Trial[];
-  /** Long trials, which confirm it; each 10 % below the previous one. */
+  /** Long trials, which confirm it; each 10% below the previous one. */
   readonly confirmations: readonly Trial[];
 }
 
