@@ -106,7 +106,7 @@ export function writeTypeRecord(
   unique: string,
 ): Pick<Event, 'entity' | 'kind' | 'changes' | 'mutation' | 'schemaVersion'> {
   const { kind, type, phase } = record;
-  const required = 'requiredVector' in record ? { requiredVector: encodeVector(record.requiredVector) } : {};
+  const required = 'requiredVector' in record && { requiredVector: encodeVector(record.requiredVector) };
   const change: Json = { kind, type, phase, ...required };
   return {
     entity: typeMovesEntity(shard),

@@ -71,7 +71,7 @@ export function addWinsMap<Inner, InnerChange>(
     initial: () => new Map(),
     decide: (state, operation, stamp) => decide(state, { operation, stamp, inner }),
     readChange: (json) => readChange(json, inner),
-    writeChange: (change) =>
+    writeChange: (change): Json =>
       change.kind === 'at'
         ? { at: change.key, then: inner.writeChange(change.then) }
         : { remove: change.key },

@@ -67,7 +67,7 @@ function observedRemoveSet<Presence>(
     decide: (state, operation) =>
       decide({ name, schema, has: (element) => state.has(canonicalText(element)) }, operation),
     readChange,
-    writeChange: ({ op, element }) => (op === 'add' ? { add: element } : { remove: element }),
+    writeChange: ({ op, element }): Json => (op === 'add' ? { add: element } : { remove: element }),
 
     apply(state, stamped) {
       const key = canonicalText(stamped.change.element);
