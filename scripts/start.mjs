@@ -1,5 +1,5 @@
-/** `npm start`: starts three regions on this machine and runs the tour. Arguments go to the command `tour`. */
+/** `npm start` and `npm run start:dev`: provides the programs that regions need, and then runs a command of the CLI. */
 import { hasPrograms } from './programs.mjs';
 import { run } from './run.mjs';
 
-if (await hasPrograms()) await run('apps/demo/dist/main.js', ['tour', ...process.argv.slice(2)]);
+if (await hasPrograms()) await run('apps/demo/dist/main.js', process.argv.slice(2));

@@ -1,5 +1,6 @@
 import type { ProgramOptions } from '@atoll/cli/program.js';
 import { addHistoryExport } from './history-export.js';
+import { addNestCommand } from './nest-command.js';
 import { tourDeclarationSource } from './programs.js';
 import { addTourCommand } from './tour/tour-command.js';
 
@@ -9,6 +10,7 @@ export const programOptions: ProgramOptions = {
   defaultDeclaration: tourDeclarationSource,
   addCommands(program, invocation) {
     addTourCommand(program, invocation);
+    addNestCommand(program, invocation);
     addHistoryExport(program, invocation);
   },
 };

@@ -50,6 +50,8 @@ export interface DevContext {
   readonly askBefore?: string | undefined;
   /** Commands that show something in the data, without the program's name. Default: a change of a declared type, and its read. */
   readonly examples?: readonly string[] | undefined;
+  /** See `RegionsOptions`. The hint is printed last, after the name of the supervised process. */
+  readonly supervisor?: { readonly program: string; readonly hint: string };
 }
 
 const processesMax = 8;
@@ -82,6 +84,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
     hasBalancers: flags.balancer === true,
     standbys: flags.standbys,
     program: regionProgram,
+    supervisor: context.supervisor?.program,
     declaration: declaration.module,
     inspect: flags.inspect,
     onStep: print,
@@ -130,6 +133,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
     if (flags.once !== true) {
       const names = running.stack.regions.map(({ region }) => region);
       showSuggestions(regions, context, context.examples ?? (await suggestChange(declaration.types, names)));
+      if (context.supervisor) output.say(`${running.processes[0]?.name} ${context.supervisor.hint}`);
       // A signal stops the stack and ends this process.
       await new Promise(() => undefined);
     }

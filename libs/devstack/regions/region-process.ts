@@ -43,6 +43,11 @@ export interface RegionProcessOptions extends RegionProcessSettings {
   readonly name: string;
   /** Path of the compiled program of a region process. */
   readonly program: string;
+  /**
+   * Whether `program` runs the region as its child. It then gets `--inspect` as an argument, signals go to its whole process
+   * group, and its output goes to standard error instead of the log file.
+   */
+  readonly isSupervisor?: boolean;
   readonly logFile: string;
   /** `undefined`: no limit. */
   readonly readyMillisMax: number | undefined;
@@ -63,13 +68,17 @@ export interface RegionProcessOptions extends RegionProcessSettings {
 export async function startRegionProcess(options: RegionProcessOptions): Promise<RegionProcess> {
   const nodeOptions = options.inspector === undefined ? [] : [`--inspect=${options.inspector}`];
   const log = openSync(options.logFile, 'a', 0o600);
-  const child = spawn(process.execPath, [...nodeOptions, options.program], {
+  const { program, isSupervisor = false } = options;
+  const args = isSupervisor ? [program, ...nodeOptions] : [...nodeOptions, program];
+  const child = spawn(process.execPath, args, {
     cwd: dirname(options.stack.descriptor.controlSocket),
     detached: true, // Ctrl-C in the terminal reaches only the parent, which stops its children in order
-    stdio: ['ignore', 'pipe', log],
+    stdio: ['ignore', 'pipe', isSupervisor ? 'inherit' : log],
     env: { ...inheritedEnvironment(), ...regionEnvironment(options) },
   });
   closeSync(log);
+  const signal = (name: NodeJS.Signals): void =>
+    void (isSupervisor ? signalGroup(child, name) : child.kill(name));
   const ended = once(child, 'exit').then(
     () => undefined,
     () => undefined,
@@ -86,20 +95,30 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
       return cause && `${cause}. The end of its log:\n${endOfLog(options.logFile)}`;
     },
     ended,
-    signal: (name) => void child.kill(name),
+    signal,
     async kill() {
-      child.kill('SIGKILL');
+      signal('SIGKILL');
       await ended;
     },
     async stop(graceMillis) {
       if (!isRunning()) return;
-      child.kill('SIGTERM');
-      child.kill('SIGCONT'); // a paused process handles no signal
-      const timer = setTimeout(() => child.kill('SIGKILL'), graceMillis);
+      signal('SIGTERM');
+      signal('SIGCONT'); // a paused process handles no signal
+      const timer = setTimeout(() => signal('SIGKILL'), graceMillis);
       await ended;
       clearTimeout(timer);
     },
   };
+}
+
+function signalGroup({ pid, exitCode, signalCode }: ChildProcess, name: NodeJS.Signals): void {
+  // After the exit, the id can belong to another group.
+  if (pid === undefined || exitCode !== null || signalCode !== null) return;
+  try {
+    process.kill(-pid, name);
+  } catch {
+    // The group has just ended.
+  }
 }
 
 /** A stack sends these itself. Any other signal is a crash: Node ends with SIGABRT when its heap is full. */
@@ -127,6 +146,7 @@ async function waitUntilReady(
   if (child.stdout) {
     createInterface({ input: child.stdout }).on('line', (line) => {
       if (isReadyLine(line)) resolve('ready');
+      if (options.isSupervisor === true) process.stderr.write(`${line}\n`);
     });
   }
   const { readyMillisMax } = options;

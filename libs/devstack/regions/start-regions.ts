@@ -30,6 +30,8 @@ export interface RegionsOptions {
   readonly hasBalancers?: boolean;
   /** Path of the compiled program of a region process. */
   readonly program: string;
+  /** Path of a program that compiles, starts and restarts the first process of the first region. See `isSupervisor`. */
+  readonly supervisor?: string | undefined;
   /** The text of the JavaScript module that declares the entity types. */
   readonly declaration: string;
   /** The region whose processes listen for a debugger, on the loopback address. */
@@ -220,6 +222,7 @@ function planServices(
     const logFile = join(stack.descriptor.logDirectory, `${name}.log`);
     const inspector =
       region === inspect ? `127.0.0.1:${inspectorPort(stack.descriptor.portBase, index)}` : undefined;
+    const supervisor = region === regions[0] && index === 0 ? options.supervisor : undefined;
     let stopped: RegionProcess | undefined;
     let clientAddress: string | undefined;
     const launch = async (): Promise<RegionProcess> => {
@@ -233,9 +236,10 @@ function planServices(
         keys,
         declaration: declarationPath(stack),
         name,
-        program,
-        // A breakpoint can pause the start.
-        readyMillisMax: inspector === undefined ? readyMillisMax : undefined,
+        program: supervisor ?? program,
+        isSupervisor: supervisor !== undefined,
+        // A breakpoint can pause the start, and a supervisor waits until a compile error is fixed.
+        readyMillisMax: (inspector ?? supervisor) === undefined ? readyMillisMax : undefined,
         inspector,
         logFile,
         environment: { ATOLL_ADVERTISE_HTTP: clientAddress, ...environment },

@@ -1,0 +1,26 @@
+import { join } from 'node:path';
+import type { Command } from 'commander';
+import { addDevOptions } from '@atoll/cli/commands/dev.js';
+import type { Invocation } from '@atoll/cli/commands/invocation.js';
+import type { DevFlags } from '@atoll/cli/dev/dev.js';
+import { projectRoot, tourDeclarationSource } from './programs.js';
+
+/** `npm run start:dev`. */
+export function addNestCommand(program: Command, invocation: Invocation): void {
+  addDevOptions(
+    program.command('nest').description('like `dev`, but the first region runs under `nest start --watch`'),
+  ).action((flags: DevFlags) =>
+    invocation.run(async (output) => {
+      const { runDev } = await import('@atoll/cli/dev/dev.js');
+      return runDev(flags, {
+        output,
+        programName: invocation.programName,
+        defaultDeclaration: tourDeclarationSource,
+        supervisor: {
+          program: join(projectRoot(), 'scripts', 'nest-watch.mjs'),
+          hint: 'runs under `nest start --watch`, and logs here. Save a file in apps/region or libs/engine to restart it.',
+        },
+      });
+    }),
+  );
+}
