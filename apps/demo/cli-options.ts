@@ -1,5 +1,6 @@
 import type { CliOptions } from '@atoll/cli/cli.js';
 import { addHistoryExport } from './history-export.js';
+import { addNestCommand } from './nest-command.js';
 import { tourSchemaSource } from './programs.js';
 import { addTourCommand } from './tour/tour-command.js';
 
@@ -9,6 +10,7 @@ export const cliOptions: CliOptions = {
   defaultSchema: tourSchemaSource,
   addCommands(cli, invocation) {
     addTourCommand(cli, invocation);
+    addNestCommand(cli, invocation);
     addHistoryExport(cli, invocation);
   },
 };
