@@ -14,7 +14,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFailed, onTestFinished } from 'vitest';
 import { descendants, identify, isAlive } from '@atoll/devstack/processes/processes.js';
 import { build } from '../build.js';
 import { repositoryRoot } from '../paths.js';
@@ -65,6 +65,7 @@ it('`npm run start:dev` replicates a write, restarts its region after an edit, a
     await closed;
   });
   let printed = '';
+  onTestFailed(() => console.log(printed));
   for (const stream of [npm.stdout, npm.stderr]) stream.on('data', (part) => (printed += String(part)));
   await expect.poll(() => printed).toMatch(/^us-1 runs under|^error|^build failed|exited with code/m);
   expect(printed).toMatch(/^us-1 runs under/m);

@@ -1,6 +1,6 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, createWriteStream, openSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { createInterface } from 'node:readline';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -45,7 +45,7 @@ export interface RegionProcessOptions extends RegionProcessSettings {
   readonly program: string;
   /**
    * Whether `program` runs the region as its child. It then gets `--inspect` as an argument, signals go to its whole process
-   * group, and its output goes to standard error instead of the log file.
+   * group, and its output also goes to the standard error of this process.
    */
   readonly isSupervisor?: boolean;
   readonly logFile: string;
@@ -73,10 +73,12 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
   const child = spawn(process.execPath, args, {
     cwd: dirname(options.stack.descriptor.controlSocket),
     detached: true, // Ctrl-C in the terminal reaches only the parent, which stops its children in order
-    stdio: ['ignore', 'pipe', isSupervisor ? 'inherit' : log],
+    stdio: ['ignore', 'pipe', isSupervisor ? 'pipe' : log],
     env: { ...inheritedEnvironment(), ...regionEnvironment(options) },
   });
   closeSync(log);
+  child.stderr?.pipe(createWriteStream(options.logFile, { flags: 'a' }));
+  child.stderr?.pipe(process.stderr);
   const signal = (name: NodeJS.Signals): void =>
     void (isSupervisor ? signalGroup(child, name) : child.kill(name));
   const ended = once(child, 'exit').then(
