@@ -4,12 +4,15 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -20,12 +23,29 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: .ci/in-container
 
-      # .ci/run needs Debian 12 and root. It starts a Docker engine of its own, because the tests reach containers at 127.0.0.1.
-      # That engine needs --privileged, and a volume: its overlay file system does not work inside another one.
-      # The clone is copied, so that it belongs to root. --init removes the processes that the tests kill.
-      - name: Run .ci/run on Debian 12
-        run: |
-          docker run --rm --init --privileged --cgroupns=host --shm-size=1g \
-            --volume /var/lib/docker --volume "$GITHUB_WORKSPACE:/clone:ro" --env CI \
-            node:24-bookworm bash -c 'cp -R /clone /atoll && exec /atoll/.ci/run'
+  # Each has a machine of its own, because drills and full scenarios limit durations.
+  nightly:
+    name: nightly (${{ matrix.name }})
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          # The time gives seeds that have never run. The output names each seed that fails.
+          - name: new seeds
+            command: npm run sim -- --seed "$(date +%s)" --seeds 500
+          - name: drills
+            command: npm run drills
+          - name: full scenarios
+            command: npm run test:scenarios
+          - name: soak
+            command: npm run bench -- --only soak --check
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: .ci/in-container ${{ matrix.command }}
