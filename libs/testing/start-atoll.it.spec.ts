@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { findStack } from '@atoll/devstack/control.js';
@@ -56,7 +57,9 @@ describe('regions of a test', () => {
     const [before] = await views();
     await view('us', 10);
     await atoll.kill('us');
-    await expect(fetch(atoll.regions.us)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } });
+    // Not `fetch`: its pool can still have a connection to the killed process.
+    const socket = connect(Number(new URL(atoll.regions.us).port), '127.0.0.1');
+    await expect(once(socket, 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
     await atoll.start('us');
     expect((await views())[0]).toBe(Number(before) + 10);
   });
