@@ -1,5 +1,5 @@
 /**
- * Bundles the region service to `apps/region/dist/bundle`. Its 2 500 modules would take most of the time of a start.
+ * Bundles the region service to `apps/region/dist/bundle`. Its 2,500 modules would take most of the time of a start.
  *
  * It reads the TypeScript sources and checks no types, so the image is built without the compiler.
  */

@@ -36,7 +36,7 @@ export async function useRecentNode() {
 }
 
 /**
- * Runs a program instead of this one: signals, terminal and exit code are the program's own. Never returns.
+ * Runs a program instead of this script: signals, terminal and exit code are the program's own. Never returns.
  *
  * Node can replace the process since 22.15. Before that, the program runs as a child: signals are passed on.
  */

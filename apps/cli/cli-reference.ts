@@ -24,7 +24,7 @@ atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --to
 | \`--region <name>\` | the region that gets the request | the first region |
 | \`--port-base <port>\` | first port of the development stack | \`${portBaseDefault}\` |
 
-Each request names its region and deployment. If a URL leads to another one, that rejects the request, and the command ends with exit code 2. Set \`ATOLL_DEPLOYMENT\` wherever you set \`ATOLL_ENDPOINTS\`: without it, a command notices another deployment only if it asks two regions. With \`--port-base\` or \`--settings\`, a command ignores both variables.
+Each request names its region and deployment. If a URL leads to another region or deployment, the request is rejected, and the command ends with exit code 2. Set \`ATOLL_DEPLOYMENT\` wherever you set \`ATOLL_ENDPOINTS\`: without it, a command notices another deployment only if it asks two regions. With \`--port-base\` or \`--settings\`, a command ignores both variables.
 
 ## While you develop
 
@@ -34,7 +34,7 @@ With \`--inspect eu\`, a debugger for Node can attach to eu at \`127.0.0.1:${por
 
 ## Values
 
-A value on the command line has the type that its field declares. For text, \`--set title=2024\` sends "2024"; for a number, \`--set price=12.5\` sends 12.5. A field without a value schema takes JSON, and anything else as text. Elements of sets are text unless the set declares their type: \`addWinsSet(z.int())\`. A value in double quotes is always a string: \`--set 'note="36"'\`.
+A value on the command line has the type that its field declares. For a string, \`--set title=2024\` sends "2024"; for a number, \`--set price=12.5\` sends 12.5. A field without a value schema takes JSON, and anything else as a string. Elements of sets are strings unless the set declares their type: \`addWinsSet(z.int())\`. A value in double quotes is always a string: \`--set 'note="36"'\`.
 
 ## Output
 

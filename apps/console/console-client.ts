@@ -115,7 +115,7 @@ export async function readAnywhere<Body>(
     );
   } catch (error) {
     const errors = (error as AggregateError).errors as readonly RequestFailed[];
-    // The rejection of a region says more than the silence of another one.
+    // The rejection of a region says more than the silence of another region.
     throw errors.find(({ code }) => code !== 'unavailable') ?? errors[0];
   } finally {
     // A silent region would hold one of the six connections of the browser.

@@ -10,7 +10,7 @@ export const formatList = (names: Iterable<string>): string => list.format(names
 
 const lengthMax = 120;
 
-/** The beginning of a text that is too long for a line. */
+/** The beginning of a string that is too long for a line. */
 export const shorten = (text: string): string =>
   text.length <= lengthMax ? text : `${text.slice(0, lengthMax).toWellFormed()}…`;
 

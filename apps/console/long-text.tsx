@@ -1,6 +1,6 @@
 import { shorten } from './format.js';
 
-/** A text of a client, of any length. A long one shows its beginning, and opens on request. */
+/** A string from a client, of any length. A long one shows its beginning, and opens on request. */
 export function LongText({ text }: { readonly text: string }) {
   const beginning = shorten(text);
   if (beginning === text) return <span class="text">{text}</span>;

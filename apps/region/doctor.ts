@@ -4,7 +4,7 @@ import { parseArgs } from 'node:util';
 import { checkDeployment, formatResults } from './checks/check-deployment.js';
 import { exitWhenWritten } from './exit-when-written.js';
 
-/** The checks have shorter limits of their own. This one ends what has none, such as a schema that never loads. */
+/** The checks have shorter limits of their own. This limit ends what has none, such as a schema that never loads. */
 const millisMax = 60_000;
 
 function exitWith(exitCode: number, message: string): Promise<never> {

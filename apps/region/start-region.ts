@@ -63,7 +63,7 @@ export async function startRegion(
     secrets: app.get(SecretRotation),
     restartReason: restartReason.promise,
     async stop() {
-      // First, because other processes cannot forward commands to this one when its port is closed.
+      // First, because other processes cannot forward commands to this process when its port is closed.
       await Promise.race([
         app.get<Region>(ENGINE).process.leave(),
         pause(leaveMillisMax, undefined, { ref: false }),

@@ -50,7 +50,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'Less than 99 % of the events of {{ $labels.from }} reach {{ $labels.job }} within 100 ms plus the link delay'
+          summary: 'Less than 99% of the events of {{ $labels.from }} reach {{ $labels.job }} within 100 ms plus the link delay'
           runbook: docs/operating/runbooks/atoll-convergence-slow.md
       - alert: AtollStale
         expr: atoll:staleness_millis:p99_5m > 2000
@@ -71,7 +71,7 @@ groups:
         for: 15m
         labels: { severity: info }
         annotations:
-          summary: 'More than 1 in 100 events in {{ $labels.job }} conflicts with another one'
+          summary: 'More than 1 in 100 events in {{ $labels.job }} conflicts with another event'
           runbook: docs/operating/runbooks/atoll-conflict-rate-high.md
       - alert: AtollAcksIncomplete
         expr: atoll:acks_incomplete:ratio5m > 0.001
@@ -81,7 +81,7 @@ groups:
           summary: 'Writes in {{ $labels.job }} are not confirmed by other regions in time'
           runbook: docs/operating/runbooks/atoll-acks-incomplete.md
       - alert: AtollWritesFailed
-        # The first term also finds a region to which nobody writes, because it is not ready.
+        # The first term also finds a region that receives no writes, because it is not ready.
         expr: max by (job) (atoll_writes_failing) > 0 or sum by (job) (rate(atoll_commands_total{outcome="failed", code=~"unavailable|deadline_exceeded|internal"}[5m])) > 0.1
         for: 1m
         labels: { severity: critical }
@@ -120,7 +120,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to repair'
+          summary: '{{ $labels.job }} reports a problem of {{ $labels.subject }} that an operator has to fix'
           runbook: docs/operating/runbooks/atoll-deployment-problem.md
       - alert: AtollLogHeld
         expr: sum by (cause, job) (atoll_log_held_bytes) > 0

@@ -4,7 +4,7 @@ import type shop from '../../apps/demo/tour/atoll.config.js';
 
 type Shop = ConnectedAtoll<typeof shop, 'us' | 'eu' | 'ap'>;
 
-/** Puts 100 units of tea into stock in region eu, once: retried, it is the same request. */
+/** Puts 100 units of tea into stock in region eu, once: a retry is the same request. */
 export async function restock({ regions, token }: Shop): Promise<void> {
   const client = connectAtoll<typeof shop>({ regions: { eu: regions.eu }, nearest: 'eu', token });
   const request = { key: 'delivery-17', user: 'warehouse', content: 'restock' };

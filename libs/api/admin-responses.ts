@@ -121,7 +121,7 @@ export const topology = z
       })
       .meta({
         description:
-          'Wall clock of the process, or of another one of the region if that is not trusted. While it is not trusted, that process accepts no writes. `disagreements` lists the clocks (`postgres`, or a region) that it differs from, and by how many milliseconds it is at least ahead (negative: behind).',
+          'Wall clock of the process, or of another process of the region if that is not trusted. While it is not trusted, that process accepts no writes. `disagreements` lists the clocks (`postgres`, or a region) that it differs from, and by how many milliseconds it is at least ahead (negative: behind).',
       }),
     pending,
     quarantined,
@@ -163,7 +163,7 @@ export const topology = z
           remedy: z.string(),
         }),
       )
-      .meta({ description: 'Problems of the deployment that an operator has to repair' }),
+      .meta({ description: 'Problems of the deployment that an operator has to fix' }),
     operations: z.array(unfinishedOperation).meta({
       description:
         'Operations of several regions or shards that have begun and not ended, as far as this region can know',
@@ -217,7 +217,7 @@ export const links = z
         region: z.string(),
         removed: z.boolean().meta({
           description:
-            'True if an operator has removed the other region in a shard of this one, which then ignores its heartbeats',
+            'True if an operator has removed the other region in a shard of this region, which then ignores its heartbeats',
         }),
         lastHeartbeatMillisAgo: z.number().nullable(),
         failure: z.string().nullable().meta({
@@ -229,7 +229,7 @@ export const links = z
             'Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. `stoppedStreams` of the topology names them',
         }),
         behindHere: eventCount(
-          'Events that the other region stores and this one does not, by recent heartbeats',
+          'Events that the other region stores and this region does not, by recent heartbeats',
         ),
         behindThere: eventCount('Events of this region that the other one has not confirmed'),
         publishBacklog: eventCount('Events that the Kafka cluster of the other region has not acknowledged'),

@@ -99,7 +99,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     title: 'A number is out of range',
     meaning:
       'An integer is outside ±(2^53−1), a number has digits that a 64-bit float cannot keep, or the result would leave the range. Nothing was written.',
-    whatToDo: 'Send a number within the range, or a long one as text.',
+    whatToDo: 'Send a number within the range, or a long one as a string.',
   },
   observed_required: {
     httpStatus: 428,
@@ -499,7 +499,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The address leads to another region or deployment',
     meaning:
-      'The request names a region in `Atoll-Expect-Region`, or a deployment in `Atoll-Expect-Deployment`, and another one has received it. The client and the command line send both. Nothing was written.',
+      'The request names a region in `Atoll-Expect-Region`, or a deployment in `Atoll-Expect-Deployment`, and another region or deployment has received it. The client and the command line send both. Nothing was written.',
     whatToDo:
       'Correct the address of the region: in `ATOLL_ENDPOINTS`, in the option `regions` of the client, or in the load balancer.',
   },

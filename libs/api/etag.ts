@@ -70,7 +70,7 @@ function tagIn(text: string): string {
   return /^(?:W\/)?"([^"]*)"$/.exec(text.trim())?.[1] ?? text.trim();
 }
 
-/** Reads a list of entity tags, as `If-Match` has it (RFC 9110). `undefined` if one of them is none of this deployment's. */
+/** Reads a list of entity tags, as `If-Match` has it (RFC 9110). `undefined` if one of them is not an entity tag of Atoll. */
 export function parseETags(text: string): readonly VersionVector[] | undefined {
   const tags = text.split(',').filter((tag) => tag.trim() !== ''); // recipients ignore empty elements
   const versions = tags.flatMap((tag) => parseETag(tag) ?? []);

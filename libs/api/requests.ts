@@ -28,9 +28,9 @@ import {
  */
 
 const wellFormed = (text: string): boolean => isWellFormed(text);
-const badText = 'The text holds U+0000 or a lone surrogate.';
+const badText = 'The string contains U+0000 or a lone surrogate.';
 
-/** A text of at most `lengthMax` UTF-16 code units. `max()` alone counts code points, which can be two units each. */
+/** A string of at most `lengthMax` UTF-16 code units. `max()` alone counts code points, which can be two units each. */
 function text(lengthMax: number, ifMissing?: string) {
   return z
     .string({ error: ({ input }) => (input === undefined ? ifMissing : undefined) })
@@ -167,7 +167,7 @@ export const resolveRequest = z
       'The change that resolves the conflict. Without `observed`, it replaces both sides of the conflict, and is rejected if the field has further values.',
   });
 
-/** In a path or query, numbers arrive as text. */
+/** In a path or query, numbers arrive as strings. */
 function wholeNumber(min: number, max: number): z.ZodType<number, unknown> {
   const digits = z
     .string()
@@ -196,7 +196,7 @@ export const listQuery = z.strictObject({
   deleted: flag.meta({ description: 'Also lists deleted entities, with the value null' }),
 });
 const bound = z
-  .union([z.string(), z.number(), z.boolean()], { error: 'It must be a text, a number or a boolean.' })
+  .union([z.string(), z.number(), z.boolean()], { error: 'It must be a string, a number or a boolean.' })
   .optional();
 export const queryRequest = z
   .strictObject({
@@ -247,7 +247,7 @@ export const pointInTimeQuery = z
     before: text(256)
       .refine((dot) => parseDot(dot) !== undefined, 'It must be the `dot` of an event, such as eu~3k2:7:42.')
       .optional()
-      .meta({ description: 'The `dot` of an event of the entity: after the events that this one had seen' }),
+      .meta({ description: 'The `dot` of an event of the entity: after the events that this event had seen' }),
   })
   .refine(({ at, before }) => (at === undefined) !== (before === undefined), {
     message: 'Give either at or before.',

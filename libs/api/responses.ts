@@ -44,7 +44,7 @@ export const entity = z
     }),
     erasureVersion: z.string().optional().meta({
       description:
-        'Only if the entity was erased, and not for strong reads. A value whose version does not cover this one is erased',
+        'Only if the entity was erased, and not for strong reads. A value whose version does not cover this version is erased',
     }),
     epoch,
     region,

@@ -149,7 +149,7 @@ export interface ListedEntity extends EntityRef {
   readonly quarantined: boolean;
   /** Only if a list asks for it: the stored values of removed fields, and of fields with removed properties. */
   readonly removed?: JsonObject | undefined;
-  /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this one is erased. */
+  /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this version is erased. */
   readonly erasureVersion?: string | undefined;
   /** The text fields that the read named, also if `value` is `null`. */
   readonly texts?: Readonly<Record<string, TextDifference>> | undefined;
@@ -183,14 +183,14 @@ export interface EntityQuery {
   readonly order?: 'asc' | 'desc' | undefined;
   /** `next` of the previous page, from any region. */
   readonly after?: string | undefined;
-  /** 1 to 1 000; default 100. A page also ends at 4 MiB. */
+  /** 1 to 1,000; default 100. A page also ends at 4 MiB. */
   readonly limit?: number | undefined;
   readonly count?: boolean | undefined;
 }
 
 /** `session` covers everything that the page depends on, also the changes that removed entities from it. */
 export interface QueryPage extends EntityPage {
-  /** Only on request: the entities of all pages. 10 000 means at least so many. */
+  /** Only on request: the entities of all pages. 10,000 means at least that many. */
   readonly count?: number | undefined;
   readonly region: string;
 }
@@ -329,7 +329,7 @@ export interface ConflictCount {
   readonly field: string;
   /** Who decides, as in `ConflictQuery`. */
   readonly decision: 'user' | 'rule';
-  /** At most 200 000: the newest ones. */
+  /** At most 200,000: the newest ones. */
   readonly conflicts: number;
   /** The entities of these conflicts. */
   readonly entities: number;

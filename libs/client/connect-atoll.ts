@@ -20,7 +20,7 @@ export interface AtollOptions {
    * the region counts as down, and the call is sent to the next one. In milliseconds; default 300.
    */
   readonly connectMillis?: number;
-  /** A call is retried until this time, in milliseconds. Default 15 000: longer than a strong type needs to find a new leader. */
+  /** A call is retried until this time, in milliseconds. Default 15,000: longer than a strong type needs to find a new leader. */
   readonly timeoutMillis?: number;
   /**
    * Whether a call for an entity goes to the process that owns it, where the client can reach that. With `false`, all calls go to

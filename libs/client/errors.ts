@@ -12,7 +12,7 @@ export type ClientErrorCode =
   | 'unvalidated_input';
 
 export interface AtollErrorOptions extends ErrorOptions {
-  /** True if the same request can succeed later. A write is retried with the same idempotency key. */
+  /** True if the same request can succeed later. Retry a write with the same idempotency key. */
   readonly retryable: boolean;
   /** Names the request in the logs of the region. */
   readonly requestId?: string | undefined;

@@ -13,7 +13,7 @@ const probeIntervalMillis = 1_000;
  * in vain takes a token, and one that succeeds returns a tenth. So retries add at most a tenth to the load.
  */
 class RetryBudget {
-  /** All calls on the connections to two lost regions (64 each) can move to another one at once. */
+  /** All calls on the connections to two lost regions (64 each) can move to another region at once. */
   private static readonly tokensMax = 128;
   private static readonly tokensPerSuccess = 0.1;
   private tokens = RetryBudget.tokensMax;

@@ -24,7 +24,7 @@ const uuidLength = 36;
  * only if the key, the user and the content are.
  */
 export interface RetryableRequest {
-  /** The header `Idempotency-Key`. Without it, every command is new. Give each attempt of a user a new key. */
+  /** The header `Idempotency-Key`. Without it, every command is new. Use a new key for each action of a user, and the same key for its retries. */
   readonly key: string | undefined;
   /** Who sent the request: the id of the user or service that you have authenticated. */
   readonly user: string | number;

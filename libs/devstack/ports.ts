@@ -130,7 +130,7 @@ async function firstInUse(plan: PortPlan): Promise<{ port: number; use: string }
 function lockDirectory(): string {
   const common = join(tmpdir(), 'atoll-ports');
   try {
-    // An existing one may be a link of another user, to a directory of this one.
+    // An existing one may be a link of another user, to a directory of this user.
     const isNew = mkdirSync(common, { recursive: true }) !== undefined;
     if (isNew) chmodSync(common, 0o1777);
     return common;

@@ -12,7 +12,7 @@ import { AtollError, type AtollClient, type Changed } from '@atoll/client';
 import { backoffMillis } from '@atoll/client/internal';
 import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
 
-/** Keeps a text per key across restarts of the service. A call that fails is retried. */
+/** Keeps a string per key across restarts of the service. A call that fails is retried. */
 export interface PositionStore {
   /** `null` or `undefined` if nothing was saved under the key. */
   load(key: string): Promise<string | null | undefined> | string | null | undefined;
@@ -101,7 +101,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   private findHandlers(): readonly Handler[] {
     const handlers: Handler[] = [];
     const wrappers = [...this.discovery.getProviders(), ...this.discovery.getControllers()];
-    // A provider with `useExisting` has the instance of another one.
+    // A provider with `useExisting` has the instance of another provider.
     for (const instance of new Set<unknown>(wrappers.map((wrapper) => wrapper.instance))) {
       if (typeof instance !== 'object' || instance === null) continue;
       for (const property of this.scanner.getAllMethodNames(Object.getPrototypeOf(instance) as object)) {

@@ -41,7 +41,7 @@ export function custom<Value extends Json, Change extends Json, const Sent exten
       `invalid policy name '${own.name}': use 1 to 64 characters of a-z, 0-9 and -, starting with a letter`,
     );
   if (builtInPolicyNames.has(own.name))
-    reject(`'${own.name}' is the name of a built-in policy; choose another one`);
+    reject(`'${own.name}' is the name of a built-in policy; choose another name`);
   if (!Number.isSafeInteger(own.version) || own.version < 1)
     reject('the version of a custom policy must be a whole number from 1');
   if (own.operations.length === 0) reject('a custom policy needs at least one operation');

@@ -279,10 +279,10 @@ describe('a schema', () => {
     ['a date', z.coerce.date()],
     ['a date in an object', z.object({ at: z.coerce.date(), by: z.string().min(3) })],
     ['a date in a list', z.array(z.date())],
-    ['a date from a text', z.iso.datetime().transform((text) => new Date(text))],
+    ['a date from a string', z.iso.datetime().transform((text) => new Date(text))],
     ['a large integer', z.bigint()],
     ['a map', z.map(z.string(), z.string())],
-    ['the length of a text', z.string().transform((text) => text.length)],
+    ['the length of a string', z.string().transform((text) => text.length)],
     ['a longer text each time', z.string().transform((text) => `${text}!`)],
   ])('is rejected where it is declared if no write could succeed: %s', (_what, schema) => {
     const declarers = [

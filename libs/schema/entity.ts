@@ -49,7 +49,7 @@ export interface EntityOptions<
    */
   readonly partitionBy?: PartitionRule;
   /**
-   * Events are compacted after so many days, at least 7. Values do not change by that; histories, point-in-time reads and feeds reach back
+   * Events are compacted after this many days, at least 7. Values do not change by that; histories, point-in-time reads and feeds reach back
    * only this far (`docs/operating/retention.md`). Default: they are kept for ever.
    */
   readonly historyDays?: number;

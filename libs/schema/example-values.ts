@@ -1,6 +1,6 @@
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 
-/** Examples of texts, by the `format` of JSON Schema. */
+/** Examples of strings, by the `format` of JSON Schema. */
 const texts: Readonly<Record<string, string>> = {
   'date-time': '2026-01-02T03:04:05Z',
   date: '2026-01-02',

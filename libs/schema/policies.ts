@@ -10,7 +10,7 @@ import { toJson, toValueSchema } from './value-schema.js';
 
 export interface SetValue<Value> {
   readonly op: 'set';
-  /** `null` removes the value, also if the value schema does not accept it. Reads then return the default, or null. */
+  /** `null` removes the value, also if the value schema does not accept `null`. Reads then return the default, or null. */
   readonly value: Value | null;
 }
 
@@ -116,7 +116,7 @@ export type BoundedOperation =
 export interface BoundedValue {
   /** Units that are neither spent nor reserved. */
   readonly value: number;
-  /** Units that the responding region can spend without asking another one. */
+  /** Units that the responding region can spend without asking another region. */
   readonly escrowHere: number;
   /** Units in open reservations; absent if there are none. */
   readonly reserved?: number;
@@ -181,9 +181,9 @@ export interface SetOperation<Element> {
 }
 
 /**
- * A set of texts, numbers or booleans, in which an add wins over concurrent removes.
+ * A set of strings, numbers or booleans, in which an add wins over concurrent removes.
  *
- * @param valueSchema of one element, for example `z.int()`. Without it, elements are text for the compiler and for the command
+ * @param valueSchema of one element, for example `z.int()`. Without it, elements are strings for the compiler and for the command
  *   line; clients of the API can add any scalar.
  */
 export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
@@ -277,7 +277,7 @@ type TextOperation =
   | { readonly op: 'splice'; readonly index: number; readonly delete: number; readonly insert: string }
   | { readonly op: 'update'; readonly update: string };
 
-/** A text that several users can edit at the same time. It keeps all their insertions (yjs). */
+/** A text field that several users can edit at the same time. It keeps all their insertions (yjs). */
 export function text(): FieldSchema<string, TextOperation> {
   return { policy: core.text() };
 }

@@ -19,7 +19,7 @@ it.each<[string, z.ZodType, Json, Json]>([
   ['a recursion', tree, { ...large, child: large }, { a: 1, child: large }],
   ['a transform', small.transform((value) => ({ ...value, gone: 2 })), large, large],
   ['a union with any JSON', z.union([small, z.json()]), large, large],
-  ['a text', z.string(), large, large],
+  ['a string', z.string(), large, large],
 ])('%s shows only the properties that its outputs can have', (_name, schema, stored, shown) => {
   expect(inShape(stored, shapeOfSchema(schema))).toEqual(shown);
 });

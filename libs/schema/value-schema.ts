@@ -53,7 +53,7 @@ function check(standard: Standard, value: Json): Checked {
 }
 
 /**
- * Tries examples, so that a value schema with which every write would fail is rejected here. `z.coerce.date()` accepts a text and makes a
+ * Tries examples, so that a value schema with which every write would fail is rejected here. `z.coerce.date()` accepts a string and makes a
  * Date of it, which is not JSON.
  */
 function assertUsable(standard: Standard): void {

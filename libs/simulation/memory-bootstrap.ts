@@ -102,7 +102,7 @@ function readerOf(database: MemoryDatabase, tables: string): BootstrapReader {
   };
 }
 
-/** A database in memory that is bootstrapped from another one, as one process uses it. */
+/** A database in memory that is bootstrapped from another database, as one process uses it. */
 export class MemoryBootstrapTarget implements BootstrapTarget {
   private readonly actor: Actor;
 

@@ -390,7 +390,7 @@ export function findSeq(
 /** Postgres cannot store U+0000 in text. */
 function rejectUnstorable(...texts: readonly string[]): void {
   if (texts.some((text) => text.includes('\0')))
-    throw new CommitRejected('a text with U+0000 cannot be stored');
+    throw new CommitRejected('a string with U+0000 cannot be stored');
 }
 
 function mutationKey(row: MutationRow): string {

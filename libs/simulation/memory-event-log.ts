@@ -77,7 +77,7 @@ interface OrderedEntity {
   readonly order: string;
 }
 
-/** A text that `<` orders as `compareUtf8` orders the id, and much faster. */
+/** A string that `<` orders as `compareUtf8` orders the id, and much faster. */
 const orderOf = (id: string): string => Buffer.from(id).toString('latin1');
 
 /**

@@ -216,7 +216,7 @@ class MemorySubscription implements Subscription {
     });
   }
 
-  /** Takes records from the partitions in turn, starting with another one each time, so that none starves. */
+  /** Takes records from the partitions in turn, starting with another partition each time, so that none starves. */
   #take(): readonly IncomingRecord[] {
     const batch: IncomingRecord[] = [];
     const readings = [...this.#readings];

@@ -24,7 +24,7 @@ export interface ConnectedAtoll<S = unknown, Region extends string = string> {
   /**
    * Waits until every region has everything that any region has stored by now.
    *
-   * @throws NotConverged with what is missing, after `withinMillis`; default 30 000
+   * @throws NotConverged with what is missing, after `withinMillis`; default 30,000
    */
   converged(options?: { readonly withinMillis?: number }): Promise<void>;
   /**

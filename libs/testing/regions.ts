@@ -11,13 +11,13 @@ export interface SlowLink {
 
 /** Operations on running regions, wherever they run. */
 export interface Regions<Region extends string = string> {
-  /** Causes a network partition between a region and another, or all others. The region continues to serve its clients. */
+  /** Causes a network partition between two regions, or between one region and all others. The region continues to serve its clients. */
   cut(region: Region, from?: Region): Promise<void>;
   /** Makes a region unreachable for the clients that use `regions`. It stays connected to the other regions. */
   cutClients(region: Region): Promise<void>;
   /** Makes the links between a region and all others slow. */
   slow(region: Region, link: SlowLink): Promise<void>;
-  /** Ends the partitions and slow links of a region, or all of them. */
+  /** Ends the network partitions and slow links of a region, or all of them. */
   heal(region?: Region): Promise<void>;
   /** Kills the service of a region at once, or one of its servers. What it has acknowledged is kept. */
   kill(region: Region, server?: Server): Promise<void>;

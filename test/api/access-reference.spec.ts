@@ -169,7 +169,7 @@ describe('each operation between processes', () => {
     };
     const impostors = {
       'a region with the secret of a third one': peer.asRegion('eu', regionSecret('us')),
-      'a region that claims to be this one': peer.asRegion('us', regionSecret('us')),
+      'a region that claims to be this region': peer.asRegion('us', regionSecret('us')),
     };
     const methods = Object.entries(peerMethods()) as [string, MethodDefinition<object, object>][];
     expect(methods.length).toBeGreaterThan(8);

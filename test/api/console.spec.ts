@@ -94,7 +94,7 @@ describe('the console', () => {
     }
   });
 
-  it('passes on the rejection of a region, and says that another one does not respond', async () => {
+  it('passes on the rejection of a region, and says that another region does not respond', async () => {
     const rejected = await send('/api/regions/us/v1/admin/topology');
     expect(rejected.status).toBe(403);
     expect(JSON.parse(rejected.text)).toMatchObject({ code: 'permission_denied' });
@@ -205,7 +205,7 @@ describe('the console', () => {
   });
 });
 
-it('shows nothing of a region under the name of another one', async () => {
+it('shows nothing of a region under the name of another region', async () => {
   const misdirected = await serveConsole({ port: 0, regions: [{ region: 'eu', url: base, token }] });
   const response = await fetch(`${misdirected.url}/api/regions/eu/v1/types`);
   expect([response.status, await response.json()]).toMatchObject([

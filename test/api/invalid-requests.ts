@@ -162,7 +162,7 @@ const invalidValues: readonly InvalidRequest[] = [
     path: '/operations/0/by',
   },
   {
-    name: 'an increment as text',
+    name: 'an increment as a string',
     url: changes,
     body: operation(increment('views', '1')),
     code: 'invalid_value',
@@ -452,13 +452,13 @@ const oversizedRequests: readonly InvalidRequest[] = [
   },
   { name: 'JSON 65 levels deep', url: changes, body: raw('['.repeat(63) + ']'.repeat(63)), code: 'too_deep' },
   {
-    name: 'JSON 100 000 levels deep',
+    name: 'JSON 100,000 levels deep',
     url: changes,
     body: raw('['.repeat(100_000) + ']'.repeat(100_000)),
     code: 'too_deep',
   },
   {
-    name: '100 000 unclosed brackets',
+    name: '100,000 unclosed brackets',
     url: changes,
     body: '[{"a":'.repeat(50_000),
     code: 'too_deep',

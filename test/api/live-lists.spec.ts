@@ -219,7 +219,7 @@ describe('a live list', { timeout: 120_000 }, () => {
     expect(seen.queries).toHaveLength(2);
   });
 
-  it('loads more up to 1 000, and says whether there is more', async () => {
+  it('loads more up to 1,000, and says whether there is more', async () => {
     const [{ follow }, writer] = [observedClient(), writerIn('us')];
     for (const id of ['l1', 'l2', 'l3', 'l4']) await move(writer, id, 'long');
     const list = follow('long', 1);
@@ -335,7 +335,7 @@ describe('a live list', { timeout: 120_000 }, () => {
     expect(seen.queries.filter(({ board }) => board !== 'witness')).toEqual([]);
   });
 
-  it('equals its query after 1 000 random changes and a failover, as 99 others on the same feed do', async () => {
+  it('equals its query after 1,000 random changes and a failover, as 99 others on the same feed do', async () => {
     const random = new SeededRandom(46);
     const name = (kind: string, count: number) => `${kind}-${random.between(1, count)}`;
     const { atoll, seen } = observedClient();

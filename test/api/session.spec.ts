@@ -638,7 +638,7 @@ describe('a reservation', () => {
     expect(await unitsOf(tea)).toEqual(left(8));
   });
 
-  it('is confirmed in its region by a change of a client that is near another one', async () => {
+  it('is confirmed in its region by a change of a client that is near another region', async () => {
     const tea = await stocked(10);
     const reserve = { field: 'units', op: 'reserve', by: 2, forMillis: 600_000 } as const;
     const { dot: reservation } = await client('eu').session().stock.change(tea, reserve);

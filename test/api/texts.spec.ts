@@ -102,7 +102,7 @@ describe('a read with texts', () => {
   it.each([
     ['two ids', ['1', '2'], { body: '' }, 'invalid_request'],
     ['an unknown field', ['1'], { title: '' }, 'unknown_field'],
-    ['a field that is no text', ['1'], { views: '' }, 'invalid_request'],
+    ['a field that is not a text field', ['1'], { views: '' }, 'invalid_request'],
     ['text that is no base64', ['1'], { body: '!' }, 'invalid_request'],
     [
       'a state vector that ends early',

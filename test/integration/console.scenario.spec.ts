@@ -544,7 +544,7 @@ it('offers only what the access token allows, and names the role that is missing
   try {
     await page.goto(`${reading.url}/regions`);
     await page
-      .getByText('needs a token with the role observe or admin, and this one has the role read')
+      .getByText('needs a token with the role observe or admin, and this token has the role read')
       .waitFor();
     await memory.at('us').process.submit(
       {

@@ -117,8 +117,8 @@ it('names all faults at once with their remedies, and shows no password', async 
     'text',
   );
   expect(printed).toMatch(/^failed +entity types +.*cannot load/m);
-  expect(printed).toMatch(/^failed +Postgres +.*authentication failed.*\n +to repair it: correct the role/m);
-  expect(printed).toMatch(/^failed +Kafka of eu .*\n +to repair it: /m);
+  expect(printed).toMatch(/^failed +Postgres +.*authentication failed.*\n +to fix it: correct the role/m);
+  expect(printed).toMatch(/^failed +Kafka of eu .*\n +to fix it: /m);
   expect(printed).not.toContain(new URL(postgresUrl).password);
   expect(code).toBe(1);
 });

@@ -128,7 +128,7 @@ it.concurrent(
 );
 
 it.concurrent(
-  'a region that starts with a clone of the database of another one fetches only what the clone is missing',
+  'a region that starts with a clone of the database of another region fetches only what the clone is missing',
   async (context) => {
     const regions = deployments[1].slice(0, sized({ short: 3, full: 4 }));
     const [configured, cloneOf, added] = [regions.slice(0, -1), regions[0]!, regions.at(-1)!];

@@ -383,7 +383,7 @@ describe('an undo', () => {
     return Object.fromEntries(entities.map(({ id, value }) => [id, value]));
   }
 
-  it('gives 1 090 entities their earlier values and names 10, although it is killed once', async (context) => {
+  it('gives 1,090 entities their earlier values and names 10, although it is killed once', async (context) => {
     await writeCards('us', appToken, ids, (id, index) => ({ operations: operationsOf(id, index + 1) }));
     const before = await valuesIn(clients.us);
     expect(before['card-1001']).toEqual({

@@ -27,7 +27,7 @@ export class OwnDatabase {
     return new OwnDatabase(url.href, name, serverUrl);
   }
 
-  /** Fills this database with a copy of another one, as a backup has it. */
+  /** Fills this database with a copy of another database, as a backup has it. */
   async copyFrom(url: string): Promise<void> {
     const { postgres } = await providePrograms(['postgres']);
     const program = (name: string): string => join(dirname(postgres.path), name);

@@ -80,7 +80,7 @@ export const contents = {
 
 const actors = ['us~3k2f9a1c', 'eu~8d0b7e4f'] as const;
 
-/** As it is after parsing a request: no part is shared with another one. */
+/** As it is after parsing a request: no part is shared with another value. */
 export function operationOf({ operation }: Content, step: number, index: number): FieldOperation {
   return JSON.parse(JSON.stringify(operation(step, index))) as FieldOperation;
 }

@@ -49,7 +49,7 @@ function forEachContent(fill: (content: Content) => Filled, suffix = ''): Cases 
   );
 }
 
-/** For holders that count as another one does, which is tested with all contents. */
+/** For holders that count as another holder does, which is tested with all contents. */
 function forSomeContents(fill: (content: Content) => Filled): Cases {
   return {
     'small carts': () => fill(carts),

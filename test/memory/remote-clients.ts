@@ -25,7 +25,7 @@ for (const body of bodies) {
 }`;
 
 /**
- * Sends requests from another thread, whose memory is not part of this one's.
+ * Sends requests from another thread, whose memory does not count for this thread.
  *
  * @returns a function that closes their connections
  */

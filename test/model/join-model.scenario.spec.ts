@@ -64,7 +64,7 @@ const leftOutRules: readonly LeftOutRule[] = [
     violation: stored,
   },
   {
-    rule: 'a region treats nothing more as stable while another one joins',
+    rule: 'a region treats nothing more as stable while another region joins',
     without: { countsForStability: ({ replacementRecords }, region) => !replacementRecords.has(region) },
     bounds: once,
     violation: /has not seen all stable events/,

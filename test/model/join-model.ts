@@ -156,7 +156,7 @@ export class JoinModel implements Model<State> {
     yield { name: `${own.actor} creates an event`, to: { ...withEvent(state, own, own.actor), contexts } };
   }
 
-  /** A region fetches what another one stores, or reads it from Kafka. */
+  /** A region fetches what another region stores, or reads it from Kafka. */
   private *replications(state: State, own: Database): Iterable<Step<State>> {
     for (const event of this.bounds.writers) {
       if (!(event in state.contexts) || own.stored.includes(event) || isLostFor(own, event)) continue;

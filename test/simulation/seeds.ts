@@ -45,7 +45,7 @@ export async function runSeeds(
   return { failures, runsWith, rarestPair: pairs.reduce((a, b) => (b.runs < a.runs ? b : a)) };
 }
 
-/** Stack traces of rejected commands take 8 % of the run time. */
+/** Stack traces of rejected commands take 8% of the run time. */
 async function withoutStacks<T>(run: () => Promise<T>): Promise<T> {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;

@@ -68,7 +68,7 @@ export function addDevOptions(command: Command): Command {
     )
     .option('--inspect <region>', 'let a debugger attach to this region, at 127.0.0.1 and the port base + 70')
     .option('--no-watch', 'keep the first schema; default: restart the regions when it changes')
-    .option('--until-stdin-ends', 'also stop when standard input ends; for programs that start this one')
+    .option('--until-stdin-ends', 'also stop when standard input ends; for programs that start this CLI')
     .option('--once', 'stop when everything is done, instead of running until Ctrl-C');
 }
 

@@ -31,7 +31,7 @@ export function addEndpointOptions(command: Command, { withRegion = true } = {})
     )
     .option(
       '--deployment <name>',
-      'the deployment of the regions; any other one rejects the command (or ATOLL_DEPLOYMENT)',
+      'the deployment of the regions; any other deployment rejects the command (or ATOLL_DEPLOYMENT)',
     )
     .option('--token <token>', 'bearer token (or ATOLL_TOKEN)');
   if (withRegion) command.option('--region <name>', 'the region that gets the request; default: the first');

@@ -56,7 +56,7 @@ export const maxWaitOption = [
 
 const ifMatchOption = [
   '--if-match <version>',
-  "reject the write unless the entity still has this version, or with '*' unless it exists",
+  "reject the write unless the entity still has this version, or, with '*', unless it exists",
 ] as const;
 
 const causalOption = [

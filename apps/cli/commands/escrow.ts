@@ -45,7 +45,7 @@ export function addEscrowCommands(cli: Command, invocation: Invocation): void {
     .option('--apply', 'make the change; without it, only show what would change')
     .action((flags: RevokeFlags) =>
       invocation.run(async (output) => {
-        // The lost region cannot respond: by default another one gets the request.
+        // The lost region cannot respond: by default another region gets the request.
         const others = (await connectRegions(flags)).filter(({ region }) => region !== flags.from);
         const region = chooseRegion(others, flags.region);
         return showRun(

@@ -24,7 +24,7 @@ export function addLinkCommands(cli: Command, invocation: Invocation): void {
 
   ofLink(
     'cut',
-    'cause a network partition between a region and another, or all others; the traffic waits until the link is healed',
+    'cause a network partition between two regions, or between one region and all others; the traffic waits until the link is healed',
   )
     .argument('<from>', 'region')
     .argument('[to]', 'region; default: all others')

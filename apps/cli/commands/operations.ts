@@ -28,7 +28,7 @@ export function addOperations(command: Command): Command {
     .option('--increment <field=by...>', 'add to a counter; field/key=by for a map of counters')
     .option(
       '--add <field=element...>',
-      'add an element to a set; it is text unless the set declares another type',
+      'add an element to a set; it is a string unless the set declares another type',
     )
     .option(
       '--remove <field=element...>',
@@ -112,7 +112,7 @@ export async function readValue(text: string, place: Place, describeType: Descri
   return json;
 }
 
-/** What the schema accepts at the place. Elements of sets are text unless it says otherwise. */
+/** What the schema accepts at the place. Elements of sets are strings unless it says otherwise. */
 function acceptedScalars(
   { field, key }: Place,
   type: EntityTypeDescription | undefined,
@@ -134,13 +134,13 @@ function readJson(text: string): Json | undefined {
 }
 
 /**
- * Rejects numbers that parse to another one. Infinity would be sent as null, and the region could not see the digits that others
+ * Rejects numbers that parse to another number. Infinity would be sent as null, and the region could not see the digits that others
  * have lost.
  */
 function checkNumbers(json: unknown, text: string): void {
   if (hasInfinity(json)) throw usage(`a number is too large: ${text}`);
   const [place] = lossyNumbers(text);
-  if (place) throw usage(`a number has more digits than can be kept: ${text}; send it as text`);
+  if (place) throw usage(`a number has more digits than can be kept: ${text}; send it as a string`);
 }
 
 function hasInfinity(json: unknown): boolean {

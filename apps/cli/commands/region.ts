@@ -61,7 +61,7 @@ export function addRegionCommands(cli: Command, invocation: Invocation): void {
       }),
     );
   addChange(region, invocation, 'add')
-    .description('make a configured region a voter in strong shards')
+    .description('make a configured region a voter of strong shards')
     .option('--witness', 'it votes and stores entries, but never becomes a leader');
   addChange(region, invocation, 'remove')
     .description(
@@ -107,7 +107,7 @@ function addChange(parent: Command, invocation: Invocation, change: 'add' | 'rem
         if (flags.voter !== true)
           throw usage('add --voter: it says that the membership of strong shards changes');
         const regions = await connectRegions(flags);
-        // A region that is removed may not respond: by default another one gets the request.
+        // A region that is removed may not respond: by default another region gets the request.
         const others = regions.filter((one) => change === 'add' || one.region !== region);
         const target = chooseRegion(flags.region === undefined ? others : regions, flags.region);
         const wanted = {
@@ -132,7 +132,7 @@ function addChange(parent: Command, invocation: Invocation, change: 'add' | 'rem
 const silentMillis = 3_000;
 
 /**
- * Removes a region in all others, because none can do that for another one. A region that does not respond takes part when it joins,
+ * Removes a region in all others, because none can do that for another region. A region that does not respond takes part when it joins,
  * or when the command is retried.
  */
 async function removeFromOthers(output: Output, name: string, flags: RegionFlags): Promise<number> {

@@ -87,7 +87,7 @@ interface DownStatus {
 type RegionStatus =
   | DownStatus
   | (RunningStatus & {
-      /** Regions that respond, but exchange no heartbeats with this one, in at least one direction. */
+      /** Regions that respond, but exchange no heartbeats with this region, in at least one direction. */
       readonly partitionedFrom: readonly string[];
     });
 

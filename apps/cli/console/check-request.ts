@@ -6,7 +6,7 @@ const loopbackNames = new Set(['127.0.0.1', 'localhost', '[::1]']);
  * Why a request does not come from the console of this server, as a sentence; `undefined` if it does.
  *
  * Another site can send requests to this machine, also under a name of its own that it lets point here. The port is not
- * compared: a tunnel can lead here from another one.
+ * compared: a tunnel can lead here from another port.
  *
  * @param isScreen other sites may link to a screen, which has no data yet
  */

@@ -72,7 +72,7 @@ const set = (field: string, value: string | number) =>
   client.change(cart, { operations: [{ field, op: 'set', value }] }, { mutationId: randomUUID() });
 const read = async () => (await client.read(cart)).value;
 
-/** The id of the debugging target, which is another one in each process. */
+/** The id of the debugging target, which differs in each process. */
 async function processId(): Promise<string> {
   const [{ id }] = (await (await fetch(`http://${inspector}/json`)).json()) as [{ id: string }];
   return id;

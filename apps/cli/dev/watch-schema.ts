@@ -22,7 +22,7 @@ const pollMillis = 400;
 const settleMillis = 100;
 
 /**
- * Restarts the regions whenever the schema changes, until they stop. Never rejects.
+ * Restarts the regions whenever the schema changes, until they stop. The promise never rejects.
  *
  * One loop does everything, so restarts cannot overlap. Saves during a restart cause one further restart.
  */

@@ -75,7 +75,7 @@ describe('atoll init', () => {
     expect(certificateOf('eu').checkIP('::2')).toBeDefined();
   });
 
-  it('gives a region nothing with which it could operate another one', async () => {
+  it('gives a region nothing with which it could operate another region', async () => {
     await init(two);
     const withToken = Object.keys(files()).filter((path) =>
       textOf(path).includes(textOf('secrets/admin-token')),
@@ -216,7 +216,7 @@ describe('atoll init', () => {
   it.each([
     ['--regions us,eu', 'us/secrets', /us\/secrets\/cert-key\.pem is missing/],
     ['--regions us,eu', 'us', /us\/secrets\/signing-key\.pem is missing/],
-    ['--regions us,eu', 'operator.yaml', /operator\.yaml is missing beside the settings of us, eu/],
+    ['--regions us,eu', 'operator.yaml', /operator\.yaml is missing, although there are settings of us, eu/],
     ['--add ap', 'eu', /eu\/settings\.yaml is missing/],
     ['--add ap', 'secrets', /ca-key\.pem is missing/],
     ['--add ap', 'operator.yaml', /there is no .*operator\.yaml: create a deployment/],

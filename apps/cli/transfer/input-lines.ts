@@ -231,7 +231,7 @@ function entityOf(id: Json | undefined, fields: readonly (readonly [string, Json
 /** The region cannot see the digits that parsing has dropped. */
 function checkNumbers(field: string, value: Json, hasLostDigits: boolean): void {
   if (!hasLostDigits && hasExactNumbers(value)) return;
-  const reason = 'a number has more digits than can be kept; store it as text';
+  const reason = 'a number has more digits than can be kept; store it as a string';
   throw new BadLine(describeLeft({ field, reason }));
 }
 

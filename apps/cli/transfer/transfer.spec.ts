@@ -176,7 +176,7 @@ describe('atoll import', () => {
       ['{"id":"b","votes":"7"}', 'field "votes": expected a whole number'],
       ['{"id":"b","price":1e999}', 'field "price": a number has more digits'],
       ['{"id":"b","value":{"extra":[0.12345678901234567890123]}}', 'field "extra": a number has more digits'],
-      ['{"id":"b2","votes":1,"title":"\\u0000"}', 'field "title": The text holds U+0000'],
+      ['{"id":"b2","votes":1,"title":"\\u0000"}', 'field "title": The string contains U+0000'],
       [`{"id":"b","extra":${'['.repeat(50_000)}${']'.repeat(50_000)}}`, 'JSON may nest 64 levels'],
       [`{"id":"b3","extra":"${'x'.repeat(9_000_000)}"}`, 'a value has more than'],
       ['{"id":"b","title":"\xe4"}', 'the text is not UTF-8'],

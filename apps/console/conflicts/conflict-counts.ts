@@ -4,7 +4,7 @@ import { readOf } from '../console-client.js';
 import { RegionPoll } from '../region-poll.js';
 
 const pauseMillis = 10_000;
-/** Counting 100 000 conflicts takes a region a tenth of a second. */
+/** Counting 100,000 conflicts takes a region a tenth of a second. */
 const restFactor = 20;
 
 async function readCounts(region: string): Promise<readonly ConflictCount[]> {

@@ -200,7 +200,7 @@ interface OtherValueProps {
   readonly onChoose: (choice: Choice) => void;
 }
 
-/** A form for a value that nobody wrote yet, if the field has simple values. */
+/** A form for a new value, if the field has simple values. */
 function OtherValue({ field, policy, onChoose }: OtherValueProps) {
   const input = useRef<HTMLInputElement>(null);
   const accepted =

@@ -53,7 +53,7 @@ export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): r
   });
 }
 
-/** Whether an event with this context had seen another one. */
+/** Whether an event with this context had seen another event. */
 export function hasSeen(context: Seen, dot: string): boolean {
   const [actor = '', , seq] = dot.split(':');
   return (context[actor] ?? 0) >= Number(seq);

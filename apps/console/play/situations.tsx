@@ -173,7 +173,7 @@ const lastItem: Situation = {
             <strong>Sold once.</strong>{' '}
             {isAsTold && (
               <>
-                {eu} and {ap} rejected, because they did not hold it in escrow.{' '}
+                {eu} and {ap} rejected the sale, because they did not hold it in escrow.{' '}
               </>
             )}
             No region promised a tin that was already sold.
@@ -392,7 +392,7 @@ const tills = ['Till 1', 'Till 2', 'Till 3'] as const;
 const payment: Situation = {
   path: 'payment',
   title: 'One payment',
-  question: 'Why does a region reject?',
+  question: 'Why does a region reject a change?',
   types: ['payment'],
   clients: tills,
   first: [

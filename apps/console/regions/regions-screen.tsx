@@ -65,7 +65,7 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
         </ul>
       )}
       <h2>How long do changes take?</h2>
-      <p class="note">99 % of the newest changes took at most this long. The line shows 15 minutes</p>
+      <p class="note">99% of the newest changes took at most this long. The line shows 15 minutes</p>
       <Links view={view} />
       <h2>Regions</h2>
       {hasStrong && canOperate && regions.length > 1 && <MoveLeaders regions={regions} />}
@@ -217,7 +217,7 @@ const newestOf = (lag: RecentLag | undefined): number | undefined =>
   lag?.history.findLast((one) => one !== null);
 const isSlow = (lag: RecentLag | undefined): boolean => (newestOf(lag) ?? 0) > slowMillis;
 
-/** How long 99 % of the newest changes took, and a line for the last 15 minutes. */
+/** How long 99% of the newest changes took, and a line for the last 15 minutes. */
 function Delays({ lag, place }: Pick<LinkCellProps, 'place'> & { readonly lag: RecentLag }) {
   const { history } = lag;
   const newest = newestOf(lag);

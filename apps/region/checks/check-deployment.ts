@@ -178,7 +178,7 @@ export function formatResults(results: readonly CheckResult[]): string {
   const width = Math.max(...results.map(({ name }) => name.length));
   const lines = results.map(({ name, result, found, remedy }) => {
     const head = `${result.padEnd('warning'.length)}  ${name.padEnd(width)}  `;
-    const text = remedy === undefined ? found : `${found}\nto repair it: ${remedy}`;
+    const text = remedy === undefined ? found : `${found}\nto fix it: ${remedy}`;
     return head + text.replaceAll('\n', `\n${' '.repeat(head.length)}`);
   });
   const count = (wanted: CheckResult['result']): number =>

@@ -11,7 +11,7 @@ export interface ProcessHost {
   readonly log: Log;
   /** Product version, for OpenAPI. */
   readonly version: string;
-  /** Ends this process and starts another one. The default reason is that the region uses another database. */
+  /** Ends this process and starts another process. The default reason is that the region uses another database. */
   readonly restart: (reason?: string) => void;
 }
 

@@ -231,7 +231,7 @@ export const settingDefinitions = {
     example: 'production',
     schema: regionName.default(defaultDeployment),
     description:
-      'Name of the deployment: the same in all of its regions, and another one in each further deployment, such as staging. It is part of the topics, the signatures and the databases, so [deployments stay apart](../operating/deployment.md#several-deployments) even if they share servers and keys. It cannot change',
+      'Name of the deployment: the same in all of its regions, and different in each further deployment, such as staging. It is part of the topics, the signatures and the databases, so [deployments stay apart](../operating/deployment.md#several-deployments) even if they share servers and keys. It cannot change',
   },
   region: {
     env: 'ATOLL_REGION',
@@ -266,7 +266,7 @@ export const settingDefinitions = {
     example: '{ us: [kafka-1:9092, kafka-2:9092], eu: kafka.eu.example.org:9094 }',
     yaml: true,
     schema: perRegion(addresses),
-    description: 'Kafka brokers of every region, including this one, as reachable from here',
+    description: 'Kafka brokers of all regions, including the local region, as reachable from here',
   },
   kafkaTls: {
     env: 'ATOLL_KAFKA_TLS',
@@ -387,7 +387,7 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(publicKeys),
     description:
-      'Public key of every region, including this one. To change a key, first add the new one to the list of that region, in all regions. Remove the old one only when no region needs events from before the change',
+      'Public key of every region, including the local region. To change a key, first add the new one to the list of that region, in all regions. Remove the old one only when no region needs events from before the change',
   },
   kafkaDriver: {
     env: 'ATOLL_KAFKA_DRIVER',
@@ -429,7 +429,7 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(z.enum(['replica', 'witness'])).optional(),
     description:
-      'First voters of strong shards: a `replica` can lead a shard, a `witness` only votes. `atoll region` changes them later. Default: all regions as replicas',
+      'Initial voters of strong shards: a `replica` can lead a shard, a `witness` only votes. `atoll region` changes them later. Default: all regions as replicas',
   },
   preferredLeader: {
     env: 'ATOLL_PREFERRED_LEADER',

@@ -47,7 +47,7 @@ function checkHistories({ mutationRetentionHours }: Settings, types: EntityTypes
   }
 }
 
-/** The first voters of strong shards. All regions need the same setting. */
+/** The initial voters of strong shards. All regions need the same setting. */
 function votersOf({ voters }: Settings, allRegions: readonly string[]): Memberships {
   if (!voters) return firstMembership(allRegions);
   const regions = [...voters.keys()];

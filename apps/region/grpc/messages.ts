@@ -27,7 +27,7 @@ export interface OperationMessage {
  * Parses JSON text inside a message, with the same checks as for an HTTP body.
  *
  * @param levelsAbove nesting depth of the text in the corresponding HTTP body
- * @param budget for all texts of the message; by default the text is the only one
+ * @param budget for all JSON texts of the message; by default the text is the only one
  * @throws OperatingError with paths below `path`
  */
 export function readJsonField(text: string, path: string, levelsAbove = 0, budget?: ValueBudget): Json {

@@ -99,7 +99,7 @@ export class AdminController {
   @Post('voters')
   @Operation({
     name: 'ChangeVoters',
-    summary: 'Add or remove a voter in strong shards; a dry run unless `dryRun` is false',
+    summary: 'Add or remove a voter of strong shards; a dry run unless `dryRun` is false',
     role: 'admin',
     response: responses.votersChange,
     headers: ['Atoll-Max-Wait'],
@@ -193,7 +193,7 @@ export class AdminController {
   @Post('escrow/drain')
   @Operation({
     name: 'DrainEscrow',
-    summary: 'Transfer the escrow of this region to another one; a dry run unless `dryRun` is false',
+    summary: 'Transfer the escrow of this region to another region; a dry run unless `dryRun` is false',
     role: 'admin',
     response: responses.escrowOperation,
   })

@@ -14,7 +14,7 @@ export interface ApiContext {
   readonly join?: (apply: boolean, statement: JoinStatement) => Promise<JoinReport>;
   readonly types: EntityTypes;
   readonly region: string;
-  /** All regions, including this one. */
+  /** All regions, including this region. */
   readonly allRegions: readonly string[];
   /** Of the keys in use now. Absent: the process has none of the settings. */
   readonly keys?: () => readonly KeyFingerprints[];

@@ -84,7 +84,7 @@ function isPublicName(host: string): boolean {
   return !isAddress && name.includes('.') && !/\.(localhost|local|internal|test)$/.test(name);
 }
 
-/** As the bytes of a text: `hash` returns a Buffer much more slowly than a string. */
+/** As a string of bytes: `hash` returns a Buffer much more slowly than a string. */
 function digestOf(token: string): Buffer {
   return Buffer.from(hash('sha256', token));
 }

@@ -80,7 +80,7 @@ describe('a JSON body', () => {
     ['arrays', '['.repeat(100_000)],
     ['objects', '{"a":'.repeat(100_000)],
     ['brackets after a string with an escaped quote', `["\\"]",${'['.repeat(100_000)}`],
-  ])('with 100 000 nested %s is rejected before it is parsed', (_kind, text) => {
+  ])('with 100,000 nested %s is rejected before it is parsed', (_kind, text) => {
     // The text does not end its brackets: a parser would call it invalid.
     expect(errorOf(text).code).toBe('too_deep');
   });
@@ -113,7 +113,7 @@ describe('a JSON body', () => {
 
   it.each([
     ['invalid JSON', '{'],
-    ['an empty text', ''],
+    ['an empty string', ''],
     ['a duplicate key', '{"a":1,"b":{"a":1,"a":2}}'],
     ['a key duplicated by an escape', '{"a":1,"\\u0061":2}'],
     ['text after the value', '{} {}'],

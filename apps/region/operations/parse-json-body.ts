@@ -8,7 +8,7 @@ import { jsonDepthMax, jsonValuesMax, operationsMax } from '@atoll/api/limits.js
 /** Field errors in one response. */
 const fieldErrorsMax = 20;
 
-/** How many more values the texts of one request may contain together. */
+/** How many more values the JSON texts of one request may contain together. */
 export interface ValueBudget {
   left: number;
 }
@@ -16,7 +16,7 @@ export interface ValueBudget {
 export interface TextLimits {
   /** Lower than the limit if the text is part of a larger body. */
   readonly depthMax?: number;
-  /** Shared by all texts of the request. */
+  /** Shared by all JSON texts of the request. */
   readonly budget?: ValueBudget;
 }
 
@@ -210,8 +210,8 @@ function reportLossyNumbers(text: string, { errors }: Walk): void {
 }
 
 const badNumber =
-  'Integers must be within ±(2^53−1), and other numbers may have only digits that a 64-bit float keeps. Send longer ones as text.';
-const badText = 'The text holds U+0000 or a lone surrogate.';
+  'Integers must be within ±(2^53−1), and other numbers may have only digits that a 64-bit float keeps. Send longer ones as strings.';
+const badText = 'The string contains U+0000 or a lone surrogate.';
 
 function fieldsError(errors: readonly FieldError[]): OperatingError {
   const [first] = errors;

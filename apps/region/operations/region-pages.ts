@@ -1,7 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 
 /**
- * The `next` of a page whose order differs between regions. It names its region, so that another one rejects it instead of
+ * The `next` of a page whose order differs between regions. It names its region, so that another region rejects it instead of
  * returning other entries.
  */
 export function nextInRegion(region: string, place: string): string {

@@ -9,7 +9,7 @@ export const live = connectLive<Boards>({ url: '/live', user: me.id, headers: ()
 export const useLive = <T>(source: Subscribable<T>) => useSyncExternalStore(source.subscribe, source.current);
 export const newId = () => `${me.team}:${crypto.randomUUID()}`;
 
-/** Calls a route of the service, and retries the request while it can still succeed. Returns the reason of a rejection. */
+/** Calls a route of the service, and retries the request while it can still succeed. Returns the reason for a rejection. */
 export async function post(path: string, values = {}): Promise<string | undefined> {
   if (live.current().state === 'offline') return 'Adding, deleting and restoring a card need a connection.';
   await live.saved();

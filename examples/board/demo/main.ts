@@ -32,7 +32,7 @@ const cardsLeft = { field: 'cardsLeft', op: 'increment', by: quota - imported.le
 await atoll.in.us.team.create('acme', [set('quota', quota), cardsLeft]);
 await atoll.converged();
 
-// In production, a service has the addresses of all regions. Here it would then reach around the partition.
+// In production, a service has the addresses of all regions. Here it would then bypass the network partition.
 const services = await Promise.all(
   regions.map((nearest) => startService(0, { nearest, regions: { [nearest]: atoll.regions[nearest] } })),
 );

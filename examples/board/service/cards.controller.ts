@@ -73,7 +73,7 @@ export class CardsController {
 
   /**
    * A session for one delete or restore. Its request is made of the card, not of the user. So if two partitioned regions
-   * both delete a card, Atoll takes that for one retried request, and the quota gets one card back, not two.
+   * both delete a card, Atoll treats that as one retried request, and the quota gets one card back, not two.
    */
   private once(id: string, toggles: number) {
     return this.atoll.session({ request: { key: 'toggle', user: 'service', content: [id, toggles] } });

@@ -3,7 +3,7 @@ import type { AtollOptions } from '@atoll/client';
 import { AtollModule } from '@atoll/nestjs';
 import { ShopController } from './shop.controller';
 
-/** This shop has no accounts: everybody may change every cart. With accounts, return the id of the user who is logged in. */
+/** This shop has no accounts: every visitor may change every cart. With accounts, return the id of the user who is logged in. */
 const user = () => 'anybody';
 
 @Module({ controllers: [ShopController] })

@@ -58,7 +58,7 @@ async function serve({ region, secrets, fingerprints, certificates }: Caller): P
 
 const plain = { certificates: undefined };
 
-it('finds no problem with a region that accepts this one, and reads its clock', async () => {
+it('finds no problem with a region that accepts this region, and reads its clock', async () => {
   const [us, address] = [await side('us'), await serve(await side('eu'))];
   const before = Date.now();
   const report = await checkPeer(us, 'eu', address);

@@ -36,7 +36,7 @@ function limitMethod(method: MethodDefinition<object, object>, fieldsMax: number
 /** The reader of protobufjs, as far as it is used here. */
 type ReaderClass = new (bytes: Buffer) => { uint32(): number };
 
-/** The instance of protobufjs that the loader uses. It accepts no reader of another one. */
+/** The instance of protobufjs that the loader uses. It accepts no reader of another instance. */
 const { BufferReader } = createRequire(import.meta.resolve('@grpc/proto-loader'))('protobufjs') as {
   readonly BufferReader: ReaderClass;
 };

@@ -5,7 +5,7 @@ import { authorizationKey, challengeKey, nonceKey, regionKey } from './peer-defi
 /**
  * Authentication of calls between processes, in both directions. It needs no TLS.
  *
- * A bearer token would give a wrong server at a peer's address the permissions of the caller. So the secret itself is never
+ * A bearer token would give the caller's permissions to a wrong server at a peer's address. So the secret itself is never
  * sent. Both ends derive two values from it for each call: a proof, which the caller sends in the headers, and a pad. That
  * encrypts a random key, with which both ends sign every message.
  * A proof is useless for another call, another server or other messages.

@@ -68,7 +68,7 @@ export const pulseSilenceMillisMax = keepaliveMillis + keepaliveAnswerMillis;
  */
 const clientAnswerMillis = 20_000;
 
-/** A connection without calls is closed after this time. The client opens another one with its next call. */
+/** A connection without calls is closed after this time. The client opens another connection with its next call. */
 const connectionIdleMillisMax = 300_000;
 
 /** A process sends new requests over another stream after this time, and ends the old one with its last response. */

@@ -124,7 +124,7 @@ describe('the peer service', () => {
     await expectServed();
   });
 
-  it('serves all calls of a region that knows two keys of this one, whichever is in use', async () => {
+  it('serves all calls of a region that knows two keys of this region, whichever is in use', async () => {
     const inUse = secrets.regions.get('eu')![0]!;
     for (const known of [
       [Buffer.alloc(32, 99), inUse],

@@ -229,7 +229,7 @@ function stream<Message>(
       // grpc-js sends an error of the stream as its status.
       call.emit('error', error);
     };
-    // The caller has closed or lost the stream. It opens another one later.
+    // The caller has closed or lost the stream. It opens another stream later.
     for (const event of ['error', 'cancelled', 'end']) call.on(event, () => end(null));
     let responseIndex = 0;
     const receive = open(caller, (response, onWritten) => {

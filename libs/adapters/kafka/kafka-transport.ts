@@ -49,7 +49,7 @@ export class KafkaTransport implements Transport {
    * Creates the missing topics of all regions in the local cluster, and starts to check all clusters. If the local one fails, the
    * checks report why, and the topics are created before the first record is published or read.
    *
-   * @throws PartitionMismatch when a region with more shards has created the topic of this one
+   * @throws PartitionMismatch when a region with more shards has created the topic of this region
    */
   async open(): Promise<void> {
     const { region, publishMillisMax = limits.publishMillisMax, telemetry } = this.#settings;

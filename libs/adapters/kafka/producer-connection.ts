@@ -68,7 +68,7 @@ export class ProducerConnection {
       await withTimeout(publishMillisMax, `publishing to ${cluster}`, this.#send(request, ++this.#attempt));
     } catch (error) {
       if (!codesOf(error).some((code) => tooLargeCodes.includes(code))) {
-        // The connection may be stuck. The next request opens another one.
+        // The connection may be stuck. The next request opens another connection.
         this.#attempt += 1;
         this.#discardSender();
         throw error;

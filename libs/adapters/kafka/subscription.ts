@@ -42,7 +42,7 @@ interface Partition {
 }
 
 /**
- * Reads partitions until it is stopped. When a reader fails, it opens another one at the same offsets. It also does that when a
+ * Reads partitions until it is stopped. When a reader fails, it opens another reader at the same offsets. It also does that when a
  * partition is added, because an idle fetch blocks its connection for seconds. There is no consumer group, and no offset is saved.
  */
 export class KafkaSubscription implements Subscription {

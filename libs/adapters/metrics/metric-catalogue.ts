@@ -116,7 +116,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: [],
   },
   unexpected_errors_total: {
-    help: 'Bugs of Atoll: an unexpected error rejected one item of a batch (`command`, `event`, `task`, `replay`) or ended a call of another process (`message`). The log has the details',
+    help: 'Bugs of Atoll: an unexpected error made one item of a batch fail (`command`, `event`, `task`, `replay`), or ended a call of another process (`message`). The log has the details',
     labels: ['during'],
   },
   events_published_total: { help: 'Events acknowledged by a Kafka cluster', labels: ['to'] },
@@ -125,11 +125,11 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['to'],
   },
   forwarded_commands_total: {
-    help: 'Commands that another process of the region forwarded to this one',
+    help: 'Commands that another process of the region forwarded to this process',
     labels: [],
   },
   forwarded_messages_total: {
-    help: 'Messages in which other processes of the region forwarded commands and requests to this one. One can have many',
+    help: 'Messages in which other processes of the region forwarded commands and requests to this process. One can have many',
     labels: [],
   },
   elections_won_total: { help: 'Strong shards of which this region became the leader', labels: [] },
@@ -157,7 +157,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   missing_events: {
-    help: 'Events that another region stores and this one does not, in the shards of this process. NaN without recent heartbeats of that region',
+    help: 'Events that another region stores and this region does not, in the shards of this process. NaN without recent heartbeats of that region',
     labels: ['from'],
   },
   pending_events: {
@@ -205,7 +205,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   deployment_problems: {
-    help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to repair. `atoll status` and the log name each, with its remedy',
+    help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to fix. `atoll status` and the log name each, with its remedy',
     labels: ['subject', 'severity'],
   },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
@@ -236,7 +236,7 @@ export interface HistogramEntry extends MetricEntry {
 }
 
 /**
- * Buckets grow by about 20 %, which bounds the error of a quantile. They are fine from 1 ms (regions on one machine) to
+ * Buckets grow by about 20%, which bounds the error of a quantile. They are fine from 1 ms (regions on one machine) to
  * 1 s (intercontinental link under load), and coarse up to an outage of an hour.
  */
 const lagBuckets = [

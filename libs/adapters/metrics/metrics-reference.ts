@@ -31,7 +31,7 @@ scrape_configs:
 | all processes serve | \`atoll_ready\` | always | \`AtollNotReady\` |
 | strong types | \`atoll_strong_shards{leader="none"}\`: shards without a leader in reach | none | \`AtollNoLeader\` |
 | overload | \`atoll_requests_rejected_total\` | none | \`AtollOverloaded\` |
-| convergence | \`atoll_events_in_time_total\` / \`atoll_events_received_total\`: events stored here within 100 ms plus half a round trip after their creation, by the wall clocks of both processes | 99 % per link | \`AtollConvergenceSlow\` |
+| convergence | \`atoll_events_in_time_total\` / \`atoll_events_received_total\`: events stored here within 100 ms plus half a round trip after their creation, by the wall clocks of both processes | 99% per link | \`AtollConvergenceSlow\` |
 | staleness | \`atoll_staleness_millis\`: upper bound on the age of anything that a read can be missing; independent of wall clocks | p99 below 2 s per region | \`AtollStale\`, \`AtollStalenessUnknown\` |
 | conflict rate | \`atoll_conflicts_total\` / (\`atoll_events_committed_total\` + \`atoll_events_received_total\`) | below 1 in 100 | \`AtollConflictRateHigh\` |
 | durability in other regions | \`atoll_acks_incomplete_total\` / (\`atoll_acks_millis_count\` + \`atoll_acks_incomplete_total\`) | below 1 in 1000 | \`AtollAcksIncomplete\` |

@@ -4,7 +4,7 @@ const periodsMax = 60;
 
 export interface RecentSeries<Labels> {
   readonly labels: Labels;
-  /** Of each period of 15 seconds, the oldest first: 99 % of its values are at most this. `null` if it has none. */
+  /** Of each period of 15 seconds, the oldest first: 99% of its values are at most this. `null` if it has none. */
   readonly history: readonly (number | null)[];
 }
 

@@ -109,7 +109,7 @@ describe('a changed schema', () => {
     expect((await stored(log))?.fields.tags?.policy).toEqual({ name: 'add-wins-set', version: 1 });
   });
 
-  test('can be that of another region, whose events this one has only quarantined', async () => {
+  test('can be that of another region, whose events this region has only quarantined', async () => {
     const writer = await Writer.of(await open(declared()));
     const received = storedEvent({ dot: { actor: otherActor, seq: 1 }, entity: cart('1') });
     const { dot, entity } = received.event;

@@ -28,7 +28,7 @@ async function ensureMigrationTable(client: ClientBase): Promise<void> {
   }
 }
 
-/** Creates a schema unless it exists. `if not exists` alone needs the privilege to create schemas even if there is nothing to do. */
+/** Creates a Postgres schema unless it exists. `if not exists` alone needs the privilege to create schemas even if there is nothing to do. */
 export async function ensureSchema(client: ClientBase, name: 'atoll' | 'atoll_data'): Promise<void> {
   const { rows } = await client.query('select from pg_namespace where nspname = $1', [name]);
   if (rows.length === 0) await client.query(`create schema ${name}`);

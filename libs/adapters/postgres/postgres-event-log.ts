@@ -74,11 +74,11 @@ export interface PostgresEventLogOptions {
   readonly responseGraceMillis?: number;
   /** How long a call waits for a connection, with all retries, before it throws `LogUnavailable`. */
   readonly acquireMillisMax?: number;
-  /** Default: `none`, a promoted standby is rejected. */
+  /** Default: `none`, with which a promoted standby is rejected. */
   readonly standby?: Standby;
   /** The database may be a clone of the database of this region: `us`, or `production/us` in another deployment. It then becomes the database of `region`. */
   readonly cloneOf?: string | undefined;
-  /** Called when a new connection leads to another database than the first one. It is rejected. */
+  /** Called when a new connection leads to another database than the first one. The connection is rejected. */
   readonly onOtherDatabase?: () => void;
 }
 

@@ -6,8 +6,8 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /**
- * Short texts share a slab of memory. A separate allocation for each of the few texts per write made garbage collection
- * the largest cost of the process. A text keeps its whole slab in memory, so slabs are small and long texts are separate.
+ * Short strings share a slab of memory. A separate allocation for each of the few strings per write made garbage collection
+ * the largest cost of the process. A string keeps its whole slab in memory, so slabs are small and long strings are separate.
  */
 const slabBytes = 64 * 1024;
 const bytesPerUnitMax = 3;

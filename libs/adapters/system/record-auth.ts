@@ -55,7 +55,7 @@ function ed25519(key: KeyObject): KeyObject {
 }
 
 /**
- * The secret keys of each region, including this one: at least 16 random bytes each. Every region has all of them. A
+ * The secret keys of each region, including this region: at least 16 random bytes each. Every region has all of them. A
  * region has one key, or two while it is replaced: the first one signs, both are accepted.
  */
 type PeerKeys = ReadonlyMap<string, readonly Uint8Array[]>;

@@ -7,7 +7,7 @@ export interface Stamp {
   readonly session: number;
   /** Position in the session, from 1. */
   readonly index: number;
-  /** Per session, the number of its operations that happened before this one, itself included. */
+  /** Per session, the number of its operations that happened before this operation, itself included. */
   readonly clock: Int32Array;
 }
 

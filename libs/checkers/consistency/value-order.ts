@@ -12,7 +12,7 @@ interface PlacedWrite {
   readonly part: Part;
   readonly stamp: Stamp;
   readonly index: number;
-  /** For a counter: the sum of the session's increments of this field up to this one. */
+  /** For a counter: the sum of the session's increments of this field up to this increment. */
   readonly sum: number;
 }
 

@@ -87,7 +87,7 @@ interface CausalWrite {
   readonly stamp: Stamp;
   readonly index: number;
   readonly seq: number;
-  /** Highest sequence number per actor of the session's writes to the entity, up to this one. */
+  /** Highest sequence number per actor of the session's writes to the entity, up to this write. */
   readonly upTo: Vector;
 }
 

@@ -26,7 +26,7 @@ export interface HistoryCommand {
 }
 
 /**
- * Groups the events of one entity by command. An event that has seen another one with its mutation id belongs to a later use of
+ * Groups the events of one entity by command. An event that has seen another event with its mutation id belongs to a later use of
  * the same idempotency key. The canonical event was created in the command's own region if there is one; then the least dot wins.
  */
 export function groupByCommand(events: readonly HistoryEvent[]): readonly HistoryCommand[] {

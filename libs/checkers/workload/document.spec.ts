@@ -21,7 +21,7 @@ describe('the editing trace of two writers', () => {
     expect(replay.updates.every((update) => update !== undefined)).toBe(true);
   });
 
-  it('has a chain of 882 alternating runs, and of 255 in its first 6 000 transactions', () => {
+  it('has a chain of 882 alternating runs, and of 255 in its first 6,000 transactions', () => {
     const whole = runsOf(trace, trace.transactions.length, 500);
     expect(longestChain(whole)).toBe(882);
     expect(whole.flatMap((run) => run.transactions).toSorted((a, b) => a - b)).toEqual(

@@ -16,7 +16,7 @@ export function isSilent({ lastHeartbeatMillisAgo }: LinkInfo): boolean {
   return lastHeartbeatMillisAgo === null || lastHeartbeatMillisAgo > silenceMillisMax;
 }
 
-/** Whether a region receives no heartbeats of another one, and neither a removal nor another operation is the reason. */
+/** Whether a region receives no heartbeats of another region, and neither a removal nor another operation is the reason. */
 export function isPartitioned(
   region: string,
   link: LinkInfo,
@@ -32,7 +32,7 @@ export function unexplainedFailure({ problems }: Topology, { region, failure }: 
 }
 
 /**
- * How many events of a region another one is missing, by the databases of both. It needs no heartbeats, so it is also known for a region
+ * How many events of a region another region is missing, by the databases of both. It needs no heartbeats, so it is also known for a region
  * that is stopped or partitioned.
  */
 export function eventsNotReceived(
@@ -197,7 +197,7 @@ export function deploymentProblemOf(
   return stateOf(`${region} reports for ${subject}: ${problem}`, 'atoll-deployment-problem', remedy);
 }
 
-/** What keeps a region from applying the events of another one: its version of Atoll, or its schema. */
+/** What keeps a region from applying the events of another region: its version of Atoll, or its schema. */
 export function incompatibilitiesOf(region: string, link: LinkInfo): readonly HealthProblem[] {
   const { incompatibleVersion, incompatibleTypes } = link;
   return [

@@ -93,7 +93,7 @@ export function readVoters(region: AdminClient): Promise<VoterStatus> {
   return region.get<VoterStatus>('/v1/admin/voters');
 }
 
-/** Adds a voter in strong shards, or removes one. */
+/** Adds a voter of strong shards, or removes one. */
 export function changeVoters(
   region: AdminClient,
   change: {
@@ -108,7 +108,7 @@ export function changeVoters(
   return region.post<MembershipChangeResult>('/v1/admin/voters', change, { maxWaitMillis });
 }
 
-/** Time for a region to notice that its database is another one, and to start again. */
+/** Time for a region to notice that its database was replaced, and to start again. */
 const joinMillisMax = 60_000;
 const joinPauseMillis = 500;
 
@@ -139,7 +139,7 @@ export async function joinRegion(
 }
 
 /**
- * Lets a region continue without another one, which will not return with the data that it had. To be sent to all remaining regions:
+ * Lets a region continue without another region, which will not return with the data that it had. To be sent to all remaining regions:
  * each waits until the others have removed it too.
  */
 export function removeRegion(
@@ -172,7 +172,7 @@ export function moveType(
   });
 }
 
-/** Transfers the escrow of a region to another one, before the region is taken down. */
+/** Transfers the escrow of a region to another region, before the region is taken down. */
 export function drainEscrow(
   region: AdminClient,
   request: { readonly to: string; readonly dryRun: boolean },

@@ -24,7 +24,7 @@ export function unfinishedOperations(all: readonly Topology[]): readonly Unfinis
   return reports.filter((one) => one === reports.find(({ summary }) => summary === one.summary));
 }
 
-/** Whether an operation, and not the network, is the reason that a region receives no heartbeats from another one. */
+/** Whether an operation, and not the network, is the reason that a region receives no heartbeats from another region. */
 export function explainsSilence(
   { operation, subject, harmful, pendingIn }: UnfinishedOperation,
   { from, to }: { readonly from: string; readonly to: string },

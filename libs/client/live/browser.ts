@@ -74,7 +74,7 @@ function openChannel(name: string): BroadcastChannel | undefined {
   try {
     return indexedDB && navigator.locks && new BroadcastChannel(name);
   } catch {
-    // A server has no `indexedDB`. Firefox rejects the channel if cookies are blocked.
+    // A server has no `indexedDB`. Firefox denies access to the channel if cookies are blocked.
     return undefined;
   }
 }

@@ -59,7 +59,7 @@ const lockMillisMax = 10_000;
 /** It doubles with each failure, so that a slow network succeeds. */
 const requestMillisMin = 10_000;
 const requestMillisMax = 60_000;
-/** A hidden tab leaves the changes of another tab to that one for so long. */
+/** A hidden tab waits this long before it sends the changes of another tab. */
 const hiddenDelayMillis = 5_000;
 
 export function keyOf({ type, id }: EntityRef): string {

@@ -89,7 +89,7 @@ export interface TextCodec {
   load(
     updates: readonly string[],
   ): Pick<ConfirmedText, 'document' | 'stateVector'> & { readonly text: string };
-  /** What the state vector is missing of the document; `undefined` if that is nothing, or if only a region may write it. */
+  /** The part of the document that the state vector does not cover; `undefined` if that is nothing, or if only a region may write it. */
   relay(document: string, stateVector: string): string | undefined;
 }
 

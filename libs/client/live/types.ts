@@ -49,7 +49,7 @@ export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E
   /**
    * Shows the operations at once, and saves all or none of them. Creates the entity if it does not exist.
    *
-   * @throws AtollError `overloaded` if 1 000 changes of the entity are pending; `invalid_request` if the operations are not JSON
+   * @throws AtollError `overloaded` if 1,000 changes of the entity are pending; `invalid_request` if the operations are not JSON
    */
   readonly change: (operations: EntityOperation<E> | readonly EntityOperation<E>[]) => void;
   /** @throws AtollError `overloaded`, as `change` does */
@@ -79,7 +79,7 @@ export interface RowsSnapshot<Value> {
 
 /** The result of a query. It is not stored, so it is empty after a reload without a network. */
 export interface LiveRows<Value> extends Subscribable<RowsSnapshot<Value>> {
-  /** Raises the limit by the first limit, to at most 1 000. */
+  /** Raises the limit by the first limit, to at most 1,000. */
   readonly loadMore: () => void;
 }
 

@@ -8,7 +8,7 @@
  * | 429 | Nothing was executed. It tries again. |
  * | others, no response | Anything may have been executed. It sends the same changes again. |
  *
- * So a mistake that concerns one entity, list or change is no status: it is `denied` or `rejected` in the response.
+ * So a mistake that concerns one entity, list or change has no status of its own: it is `denied` or `rejected` in the response.
  */
 import type {
   EntityQuery,
@@ -30,7 +30,7 @@ export type FieldDescriptions = EntityTypeDescription['fields'];
 
 export interface SyncRequest extends EntityRef {
   readonly user: string;
-  /** A region whose version of the entity does not cover this one executes nothing. */
+  /** A region whose version of the entity does not cover this version executes nothing. */
   readonly after: Seen;
   readonly changes: readonly SyncChange[];
   /** By the name of a text field: the Yjs state vector of the browser. */
@@ -75,7 +75,7 @@ export interface EntityVersion {
   readonly conflicts: readonly string[];
 }
 
-/** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` can be missing the fields in `texts`. */
+/** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` may omit the fields in `texts`. */
 export interface SyncResult extends EntityVersion {
   /**
    * In the order of the changes. A change without an outcome was not executed. The service stops at the first change that is not

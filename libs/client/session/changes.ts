@@ -20,7 +20,7 @@ export interface Conditions extends Partial<Inputs> {
 export interface WaitOptions {
   /** Other regions that must store the change before the call returns: `1`, `majority` or `all`. */
   readonly acks?: '1' | 'majority' | 'all';
-  /** Maximum wait in the region, in milliseconds. Default 5 000. */
+  /** Maximum wait in the region, in milliseconds. Default 5,000. */
   readonly maxWaitMillis?: number;
 }
 

@@ -39,7 +39,7 @@ export function checkPurpose(purpose: string): void {
 const lookupMillis = 1_000;
 
 /**
- * Asks all regions that serve for a write of an earlier attempt. Another one may have it, and the nearest may not have received it
+ * Asks all regions that serve for a write of an earlier attempt. Another region may have it, and the nearest may not have received it
  * yet.
  *
  * @returns the write, and the regions that did not answer

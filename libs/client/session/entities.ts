@@ -58,7 +58,7 @@ export interface Changed<E> {
   readonly changedFields: readonly string[];
   /** The change is an erasure: delete your copies of the entity. */
   readonly erased?: true;
-  /** A session with this as its `token` follows the changes after this one. */
+  /** A session with this as its `token` follows the changes after this change. */
   readonly position: string;
 }
 
@@ -73,7 +73,7 @@ export interface EntityApi<E> {
   /**
    * The entity as it was at a time, or before an event of its `history`. `value` is `null` if it did not exist then.
    *
-   * @throws AtollError `event_not_found`; `invalid_request` for a text in `at` that is no time with a zone
+   * @throws AtollError `event_not_found`; `invalid_request` for a string in `at` that is not a time with a zone
    */
   readAt(id: string, options: PointInTimeOptions): Promise<Read<E>>;
   /** A page of the entities that exist, in the order of their ids. The next page can come from any region. */

@@ -22,10 +22,10 @@ export interface ListSnapshot<E> extends Source {
 /** Yields the result of a query, and again whenever it differs. A reader that is slow gets only the latest one. */
 export interface LiveList<E> extends AsyncIterableIterator<ListSnapshot<E>> {
   /**
-   * Raises the limit, to at most 1 000.
+   * Raises the limit, to at most 1,000.
    *
    * @param count default: the first limit
-   * @throws AtollError `invalid_request` if `count` is not a whole number from 1 to 1 000
+   * @throws AtollError `invalid_request` if `count` is not a whole number from 1 to 1,000
    */
   loadMore(count?: number): void;
   /** Ends the list, also while a reader waits. `for await` calls it when the loop is left. */

@@ -14,7 +14,7 @@ export interface QueryOptions<Counts extends boolean = boolean>
 export type AnySelection = Pick<api.EntityQuery, 'where' | 'range' | 'order' | 'limit'>;
 
 export interface QueryPage<E, Counts extends boolean = boolean> extends EntityPage<E> {
-  /** With `count: true`: the entities of all pages. 10 000 means at least so many. */
+  /** With `count: true`: the entities of all pages. 10,000 means at least that many. */
   readonly count: Counts extends true ? number : undefined;
 }
 

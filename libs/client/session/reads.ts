@@ -14,7 +14,7 @@ export interface ReadOptions<Level extends Consistency = Consistency> {
    * and has `syncing`. A level that is given is kept, or the read fails.
    */
   readonly consistency?: Level;
-  /** Maximum wait in the region, in milliseconds. Default 5 000. */
+  /** Maximum wait in the region, in milliseconds. Default 5,000. */
   readonly maxWaitMillis?: number;
 }
 
@@ -33,7 +33,7 @@ export interface Read<E> extends Source {
   readonly version: string;
   /** Ids of open conflicts that a user must resolve. */
   readonly conflicts: readonly string[];
-  /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this one is erased. */
+  /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this version is erased. */
   readonly erasureVersion?: string;
 }
 
@@ -52,7 +52,7 @@ export type LocalReadOptions = ReadOptions<'eventual' | 'session'>;
 export interface PageOptions extends LocalReadOptions {
   /** `next` of the previous page. Default: the first page. */
   readonly after?: string | null | undefined;
-  /** 1 to 1 000; default 100. A page also ends at 4 MiB. */
+  /** 1 to 1,000; default 100. A page also ends at 4 MiB. */
   readonly limit?: number;
 }
 

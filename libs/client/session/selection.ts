@@ -12,7 +12,7 @@ export type Selection<E, I> = ([IndexFields<E, I>] extends [never]
   readonly range?: IndexRange<E, I> | undefined;
   /** By the field `orderBy`, and then by id. Default: `asc`. */
   readonly order?: 'asc' | 'desc' | undefined;
-  /** 1 to 1 000; default 100. A page also ends at 4 MiB. */
+  /** 1 to 1,000; default 100. A page also ends at 4 MiB. */
   readonly limit?: number;
 };
 

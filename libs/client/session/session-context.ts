@@ -17,7 +17,7 @@ export interface ClientContext {
 }
 
 export interface SessionOptions {
-  /** `token` of a session that this one continues, for example from an HTTP header. */
+  /** `token` of a session that this session continues, for example from an HTTP header. */
   readonly token?: string | undefined;
   /**
    * The request that is being handled. The ids of all commands are derived from it, so a retried request counts once, in
@@ -190,7 +190,7 @@ export class WriteAttempts {
     if (this.ownError?.retryable !== false) this.ownError = error;
   }
 
-  /** The error for the caller: `unavailable` if a region rejected the command, but another one may have stored it. */
+  /** The error for the caller: `unavailable` if a region rejected the command, but another region may have stored it. */
   errorFor(error: AtollError): AtollError {
     if (error.retryable || this.mayHaveStored.size === 0) return error;
     const { message, requestId, region } = error;

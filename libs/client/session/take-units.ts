@@ -125,7 +125,7 @@ async function spend(
     if (error.code !== 'insufficient_escrow' || !context.canBeRetried) return error;
     rejection = error;
   }
-  // An earlier attempt took them, or may have done so in a region that this one has not received everything from.
+  // An earlier attempt took them, or may have done so in a region that this region has not received everything from.
   const { earlier, silent } = await findWrite(context.failover, part.spendId);
   if (earlier !== undefined && earlier.note !== note)
     return new AtollError('mutation_reused', 'an earlier attempt took other units', { retryable: false });

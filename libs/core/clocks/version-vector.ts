@@ -82,7 +82,7 @@ export function intersection(a: VersionVector, b: VersionVector): VersionVector 
   return common;
 }
 
-/** The greatest vector below this one that includes none of the dots. */
+/** The greatest vector below this vector that includes none of the dots. */
 export function withoutDots(vector: VersionVector, dots: readonly Dot[]): VersionVector {
   const lowered = new Map(vector);
   for (const { actor, seq } of dots) {

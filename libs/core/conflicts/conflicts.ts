@@ -26,7 +26,7 @@ export interface ConflictsInput {
   readonly event: Event;
   /** The entity's state before the event. */
   readonly state: EntityState;
-  /** Recent events that were applied before this one. */
+  /** Recent events that were applied before this event. */
   readonly tail: EntityTail;
   /** An index of the same tail, to check many successive events. Every applied event must be added to it. */
   readonly index?: ConflictIndex;

@@ -180,7 +180,7 @@ export class FootprintIndex {
     return [...actors].flatMap((actor) => this.#partnerIn(added, actor) ?? []);
   }
 
-  /** Whether `pairsMax` earlier footprints of the same actor are paired with the partner, so that this one is not. */
+  /** Whether `pairsMax` earlier footprints of the same actor are paired with the partner, so that this footprint is not. */
   isCrowded(added: Footprint, partner: Footprint): boolean {
     const ofField = this.#groups.get(added.field);
     return [...added.changes.keys()].every((key) => {

@@ -44,7 +44,7 @@ it('replaces long values of registers and maps, and nothing else', () => {
   ]);
 });
 
-it('keeps a value different from the digest of another one', () => {
+it('keeps a value different from the digest of another value', () => {
   const long = 'x'.repeat(1_000);
   const [replaced] = shortened(['title', { value: long }]).changes;
   const imitation = shortened(['title', replaced!.change]);

@@ -13,7 +13,7 @@ const lengthMaxDefault = 200;
 const digestPrefix = 'sha256:';
 
 export interface ShortenOptions {
-  /** SHA-256 of a text. */
+  /** SHA-256 of a string. */
   readonly digest: (text: string) => string;
   /** Length of the longest value that is kept, as canonical JSON. Must be equal for all events that are compared. */
   readonly lengthMax?: number;

@@ -125,7 +125,7 @@ export class ResolutionTracker {
 
 /**
  * An event that had seen both sides has seen this vector. Empty if a side has several attempts, because a vector may include
- * another one.
+ * another attempt.
  */
 function sidesOf({ low, high }: ResolvableConflict, attempts: AttemptsByDot): VersionVector {
   if (attempts.has(dotKey(low)) || attempts.has(dotKey(high))) return emptyVector;

@@ -49,7 +49,7 @@ export function laterEpoch(a: Epoch, b: Epoch): Epoch {
 /**
  * The next epoch to campaign for, above the latest known one.
  *
- * @returns `undefined` if a later membership has an epoch already, or this one has none left
+ * @returns `undefined` if a later membership has an epoch already, or this membership has none left
  */
 export function nextEpoch(latest: Epoch, membership: number): Epoch | undefined {
   if (latest.membership > membership) return undefined;

@@ -63,7 +63,7 @@ export function ackOf(state: ConsensusState, stored: StoredSeq): Ack {
 
 export type ElectionResult =
   | { readonly kind: 'waiting' }
-  /** A voter has entries of a later membership. Campaign again in that one. */
+  /** A voter has entries of a later membership. Campaign again in that membership. */
   | { readonly kind: 'outdated' }
   | { readonly kind: 'chosen'; readonly position: Position };
 

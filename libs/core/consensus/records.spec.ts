@@ -58,7 +58,7 @@ test.each<[string, Json]>([
   ['no record', []],
   ['null', [null]],
   ['an empty object', [{}]],
-  ['a text', ['x']],
+  ['a string', ['x']],
   ['a list', [[]]],
   ['no voters', [{ ...record, voters: [] }]],
   ['voters that are no names', [{ ...record, voters: ['eu', 7] }]],

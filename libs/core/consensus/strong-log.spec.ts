@@ -100,7 +100,7 @@ describe('a term start', () => {
     });
   });
 
-  it('is never replaced by another one of the same epoch', () => {
+  it('is never replaced by another term start of the same epoch', () => {
     expect(withTermStart(termStarts, { ...second, previousSeq: 50 })).toBe(termStarts);
   });
 });

@@ -18,7 +18,7 @@ export type Attempts = readonly Pick<Event, 'dot' | 'context'>[];
  * Gives each command a number for sorting. A command has a greater one than those that it had seen, directly or through
  * other given commands. Commands that had seen each other in this way form a cycle, and have the same number.
  *
- * Only retried commands make cycles: a region executes A and then B, and another one retries them in the other order.
+ * Only retried commands make cycles: a region executes A and then B, and another region retries them in the other order.
  *
  * @param retried each command with several attempts, once
  */

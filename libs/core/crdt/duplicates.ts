@@ -261,7 +261,7 @@ function coverage(vector: VersionVector, own: Dot, attempts: AttemptsByDot): (do
   return (dot) => includesAttemptOf(vector, dot, attempts) || sameDot(dot, own);
 }
 
-/** The greatest vector below this one that includes all attempts of a command, or none. */
+/** The greatest vector below this vector that includes all attempts of a command, or none. */
 export function withWholeCommands(vector: VersionVector, attempts: AttemptsByDot): VersionVector {
   let whole = vector;
   for (let isLowered = attempts.size > 0; isLowered;) {

@@ -90,7 +90,7 @@ export interface ClusterView {
   readonly isOriginRegion: boolean;
   /** The current actor of another region; `unknown` before its first heartbeat, `undefined` if it is not configured. */
   readonly actorOf: (region: string) => Actor | 'unknown' | undefined;
-  /** True if an operator has removed the region, and this one has applied all events that are left of it (PROTOCOL §9). */
+  /** True if an operator has removed the region, and this region has applied all events that are left of it (PROTOCOL §9). */
   readonly isRemoved: (region: string) => boolean;
   /** The names of all regions. */
   readonly allRegions: readonly string[];

@@ -12,7 +12,7 @@ export function isReadable(change: unknown): boolean {
 }
 
 /**
- * The policy of a field that had another one before. Earlier changes that it cannot read have no effect, in every region alike.
+ * The policy of a field that had another policy before. Earlier changes that it cannot read have no effect, in every region alike.
  * Other earlier changes count as if they had been written under this policy.
  */
 export function replacing(policy: AnyPolicy): AnyPolicy {

@@ -71,7 +71,7 @@ describe('canonical JSON', () => {
     expect(canonicalText(input)).toBe('{"__proto__":{"constructor":2},"b":1}');
   });
 
-  it('sorts numeric keys as text', () => {
+  it('sorts numeric keys as strings', () => {
     expect(canonicalText({ 2: 'b', 10: 'a', '-1': 'c' })).toBe('{"-1":"c","10":"a","2":"b"}');
     expect(canonicalText([{ 1: { 10: 0, 9: 0 } }])).toBe('[{"1":{"10":0,"9":0}}]');
   });

@@ -32,13 +32,13 @@ it('ignores the fields that a later release has added', () => {
 });
 
 it.each<[string, Json | undefined]>([
-  ['/id: expected a text of 1 to 3 characters', { id: 'long', lines: [], owner: null }],
-  ['/id: expected a text of 1 to 3 characters', { lines: [], owner: null }],
-  ['/id: expected a text of 1 to 3 characters', { id: '\ud800', lines: [], owner: null }],
+  ['/id: expected a string of 1 to 3 characters', { id: 'long', lines: [], owner: null }],
+  ['/id: expected a string of 1 to 3 characters', { lines: [], owner: null }],
+  ['/id: expected a string of 1 to 3 characters', { id: '\ud800', lines: [], owner: null }],
   ['/lines: expected a list of 0 to 2 items', { id: 'a', lines: [1, 2, 3], owner: null }],
   ['/lines/1: expected a pair', { id: 'a', lines: [['x', 1], ['x']], owner: null }],
   ['/lines/0: expected a whole number from 0', { id: 'a', lines: [['x', -1]], owner: null }],
-  ['/note: expected a text', { id: 'a', lines: [], owner: null, note: null }],
+  ['/note: expected a string', { id: 'a', lines: [], owner: null, note: null }],
   ['expected an object', null],
   ['expected an object', undefined],
 ])('says where the message is wrong: %s', (message, json) => {

@@ -54,9 +54,9 @@ export function custom<T>(
   };
 }
 
-/** A text that can be stored and compared everywhere. Lengths are in UTF-16 code units. */
+/** A string that can be stored and compared everywhere. Lengths are in UTF-16 code units. */
 export function text(lengthMax: number, lengthMin = 0): Codec<string> {
-  return custom(`a text of ${lengthMin} to ${lengthMax} characters`, {
+  return custom(`a string of ${lengthMin} to ${lengthMax} characters`, {
     write: (value) => value,
     read: (json) =>
       typeof json === 'string' && json.length >= lengthMin && json.length <= lengthMax && isWellFormed(json)

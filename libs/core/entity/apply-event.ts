@@ -67,7 +67,7 @@ export function applyEvent(
   };
 }
 
-/** The live updates after another one. They are the same object as `seen` while possible: most entities need only one. */
+/** The live updates after another update. They are the same object as `seen` while possible: most entities need only one. */
 function withUpdate(
   type: EntityType,
   { liveUpdates, seen: before }: EntityState,

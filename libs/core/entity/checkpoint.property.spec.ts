@@ -124,7 +124,7 @@ test.each<[string, { readonly leaseMillis?: number }, readonly CounterStep[]]>([
     retriedSales.before.toSpliced(-1, 0, delivery, delivery, delivery),
   ],
   [
-    'discards another one, which had discarded a sale',
+    'discards another revocation, which had discarded a sale',
     { leaseMillis: 1_000 },
     [
       ...saleInAp,

@@ -218,7 +218,7 @@ function* readPage({ upTo, known, current }: Advance, request: PageRequest): Rea
   };
 }
 
-/** The erasure may be in a later page. An erased event has no changes, and is not a duplicate of another one. */
+/** The erasure may be in a later page. An erased event has no changes, and is not a duplicate of another event. */
 function blankIfErased(event: Event, { erased }: EntityState): Event {
   if (!isErased(event, erased?.by)) return event;
   return { ...event, changes: [], mutation: { id: dotKey(event.dot), digest: '' } };

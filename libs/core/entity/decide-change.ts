@@ -59,7 +59,7 @@ export interface RejectedCommand {
   readonly properties?: JsonObject;
 }
 
-/** The text of the error `unknown_field`: no region declares the field, or the code of this one does not. */
+/** The text of the error `unknown_field`: no region declares the field, or the code of this region does not. */
 export function unknownField({ name: type, fields }: EntityType, name: string): string {
   const { declaredIn, declared: ownPolicy, isRemoved } = fields.get(name) ?? {};
   if (isRemoved)

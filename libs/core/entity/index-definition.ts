@@ -14,7 +14,7 @@ export type IndexedField = {
   readonly name: string;
   readonly shape: KeyShape;
   /**
-   * Stands for the field if the stored value does not have it or has null: the default, or else the initial value of the policy. Reads show
+   * Stands for the field if the stored value omits it or has null: the default, or else the initial value of the policy. Reads show
    * the same. For `bounded` it is the number.
    */
   readonly missing: Json;
@@ -32,7 +32,7 @@ export type IndexDefinition = {
   readonly orderBy: IndexedField | null;
 };
 
-/** A bound of a range. A text has fewer than `sortedTextBytesMax` bytes. */
+/** A bound of a range. A string has fewer than `sortedTextBytesMax` bytes. */
 export type Bound = boolean | number | string;
 
 /** Bounds of one JSON type, at most one on each side. They match only keys of that type. Without a bound, all keys match. */
@@ -43,7 +43,7 @@ export interface KeyRange {
   readonly lte?: Bound | undefined;
 }
 
-/** Texts are ordered by so many bytes of their UTF-8. An entry of a B-tree has a limited size, and no commit may fail for that. */
+/** Strings are ordered by this many bytes of their UTF-8. An entry of a B-tree has a limited size, and no commit may fail for that. */
 export const sortedTextBytesMax = 256;
 
 /** The canonical text that identifies an index. */

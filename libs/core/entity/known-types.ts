@@ -59,7 +59,7 @@ export function withDescriptions(
   return new Map([...declared, ...known]);
 }
 
-/** @returns `undefined` if this release cannot apply the field, because another one has the functions of its custom policy */
+/** @returns `undefined` if this release cannot apply the field, because another release has the functions of its custom policy */
 function fieldOf(
   declared: Field | undefined,
   described: FieldDescription,

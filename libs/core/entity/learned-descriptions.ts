@@ -11,7 +11,7 @@ import {
 } from './type-compatibility.js';
 
 /*
- * Decides what a region stores of the descriptions of another one (PROTOCOL §12), in this order:
+ * Decides what a region stores of the descriptions of another region (PROTOCOL §12), in this order:
  *
  * 1. `withinLimits` drops the types and fields for which there is no room.
  * 2. `learnedFrom` marks the fields as learned, and notes what the other region declares or has written.
@@ -127,7 +127,7 @@ function withinLimits(
 /**
  * The fields of a description that can be stored, and by how many characters they lengthen the stored one.
  *
- * `before`: the stored description. `merged`: the same with all fields of this one. `room`: the characters that it may grow by.
+ * `before`: the stored description. `merged`: the same with all fields of `description`. `room`: the characters that it may grow by.
  */
 function fieldsThatFit(
   description: TypeDescription,

@@ -33,7 +33,7 @@ export function findRevisions(stored: TypeDescription, schemas: TypeSchemas): Ty
   return fields.length > 0 ? { ...stored, fields: Object.fromEntries(fields) } : undefined;
 }
 
-/** Whether the stored policy is a learned one, and all regions that declare the field, at least two, have the policy of this one. */
+/** Whether the stored policy is a learned one, and all regions that declare the field, at least two, have the policy of this region. */
 function isAbandoned(
   name: string,
   { isLearned, others = {} }: FieldDescription,

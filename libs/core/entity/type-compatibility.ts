@@ -28,9 +28,9 @@ export type FieldDescription = {
   readonly revision?: number;
   /** Whether this revision is the last one. Default: false. */
   readonly isFinal?: boolean;
-  /** The policy that the code of the region declares, if it is another one. */
+  /** The policy that the code of the region declares, if it differs. */
   readonly declared?: Json;
-  /** In the database only: by region, the policy that its code declares, if it is another one. `null`: none any more. */
+  /** In the database only: by region, the policy that its code declares, if it differs. `null`: none any more. */
   readonly others?: Readonly<Record<string, Json>>;
   /** In the database only, until the field has a revision: by region, another policy under which it has written the field. */
   readonly writers?: Readonly<Record<string, Json>>;
@@ -55,7 +55,7 @@ export function describeType(type: EntityType): TypeDescription {
   return partitionBy ? { ...whole, partitionBy: { idBefore: partitionBy.idBefore } } : whole;
 }
 
-/** A type for clients: without its removed fields, with its value schemas, and with the regions that declare a field which this one does not. */
+/** A type for clients: without its removed fields, with its value schemas, and with the regions that declare a field which this region does not. */
 export function describeForClients(type: EntityType) {
   const shown = [...type.fields].filter(([, { isRemoved }]) => !isRemoved);
   const fields = shown.map(([name, { policy, fallback = null, declaredIn }]) => {

@@ -7,7 +7,7 @@ import { isObject, type Json } from '../encoding/json.js';
 export interface Shape {
   /** Of an object. Absent: any. */
   readonly keys?: ReadonlyMap<string, Shape>;
-  /** Of each property that `keys` does not have. Absent while there are `keys`: it has no others. */
+  /** The shape of each property that is not in `keys`. Absent while there are `keys`: it has no others. */
   readonly others?: Shape;
   /** Of each item of an array. */
   readonly items?: Shape;

@@ -189,7 +189,7 @@ function isEncodable(json: Json, depthMax: number): boolean {
   return true;
 }
 
-/** The hash of the event before this one in its stream, also if `decodeStoredEvent` cannot decode the text. */
+/** The hash of the event before this event in its stream, also if `decodeStoredEvent` cannot decode the text. */
 export function previousHashIn(text: string): string | undefined {
   const prev = parseObject(text)?.prev;
   return isText(prev, hashLengthMax) ? prev : undefined;

@@ -12,7 +12,7 @@ export const noteLengthMax = 500;
 /** Operations of one event: applying it must take only milliseconds. */
 export const operationsMax = 1_000;
 
-/** Longest texts in an event, in UTF-16 code units. */
+/** Longest strings in an event, in UTF-16 code units. */
 export const fieldNameLengthMax = 256;
 export const actorLengthMax = 128;
 export const digestLengthMax = 64;

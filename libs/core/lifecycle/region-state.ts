@@ -62,7 +62,7 @@ export interface Check {
   readonly isOverdue: boolean;
 }
 
-/** The last heartbeat in the region's Kafka: the renewals of this database, or that it has none of this one. */
+/** The last heartbeat in the region's Kafka: the renewals of this database, or that it has none of this database. */
 export type LastHeartbeat = number | 'none' | 'of-another-database';
 
 /** What one round of questions has found. The database is read last, so no witness can be ahead of it without a loss. */
@@ -72,7 +72,7 @@ export interface Findings {
   readonly regions: readonly string[];
   /** By region that has responded in this round, and has no event that the database is missing: the renewals that it remembers. */
   readonly responses: ReadonlyMap<string, number>;
-  /** The regions that have responded in this round that they have stopped. They may have been restored together with this one. */
+  /** The regions that have responded in this round that they have stopped. They may have been restored together with this region. */
   readonly stopped: readonly string[];
   readonly isTopicRead: boolean;
   readonly heartbeat: LastHeartbeat | undefined;
@@ -334,7 +334,7 @@ const waitsUntil: Readonly<Record<JoinStep, string>> = {
 function describeJoin(progress: JoinProgress | undefined): string {
   const { step, waitsFor = [], missing = 0, isPartial, lostEvent } = progress ?? {};
   if (lostEvent !== undefined)
-    return `This region cannot join: its database has ${lostEvent}, which no other region had when they continued without it. Start the region with an empty database. Keep this one: its view atoll.event_view has the event.`;
+    return `This region cannot join: its database has ${lostEvent}, which no other region had when they continued without it. Start the region with an empty database. Keep this database: its view atoll.event_view has the event.`;
   const backlog = `: it is missing ${missing} events${isPartial ? ' in the shards of this process' : ''}`;
   const joins = `This region joins the others with a new database${missing > 0 ? backlog : ''}.`;
   if (!step) return joins;

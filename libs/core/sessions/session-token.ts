@@ -102,7 +102,7 @@ export function formatCompactSession(
   return `{"actors":${names},"cursors":{${cursors}},"region":${JSON.stringify(region)},"v":${version}}`;
 }
 
-/** Shards sorted as canonical JSON requires: by their numbers as text. */
+/** Shards sorted as canonical JSON requires: by their numbers as strings. */
 function byName(session: SessionCursors): readonly (readonly [string, VersionVector])[] {
   const named = Array.from(session, ([shard, vector]) => [String(shard), vector] as const);
   return named.length > 1 ? named.sort(([a], [b]) => (a < b ? -1 : 1)) : named;

@@ -101,7 +101,7 @@ async function startLink(
     paths.back.setCut(of('to-from'));
     for (const proxy of proxies) {
       if (next?.mode === 'reset') proxy.reset();
-      // A cut that replaces another one can end the cut of one direction.
+      // A cut that replaces another cut can end the cut of one direction.
       proxy.applyHeal();
       proxy.applyCut();
     }

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Identifies a process, also after its pid was given to another one. */
+/** Identifies a process, also after its pid was given to another process. */
 export interface ProcessIdentity {
   readonly pid: number;
   /** Opaque. On Linux: clock ticks since boot. Elsewhere: the start date. */

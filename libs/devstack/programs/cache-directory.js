@@ -45,7 +45,7 @@ export function createOpenDirectory(path) {
   /** @type {string[]} */
   const missing = [];
   for (let at = target; !existsSync(at); at = dirname(at)) missing.unshift(at);
-  // With `recursive`, Node tries forever below /proc, where nobody can create directories.
+  // With `recursive`, Node tries forever below /proc, where no directory can be created.
   for (const one of missing) createIfMissing(one);
   if (missing.length === 0) createIfMissing(target);
   for (const one of missing) chmodSync(one, 0o755);

@@ -55,7 +55,7 @@ export interface PostgresServerOptions {
   readonly password: string;
   /** By name. They override the defaults of the stack. */
   readonly settings: Readonly<Record<string, string>>;
-  /** Port of the server whose standby this one is. */
+  /** Port of the primary, if this server is a standby. */
   readonly standbyOf?: number;
   /** Ends the recovery of a standby. It becomes a primary, with a new timeline. */
   readonly isPromoted?: boolean;

@@ -54,7 +54,7 @@ const cursorRequestMillisMax = 2_000;
 const fetchesMax = 4;
 
 /**
- * Compares what other regions store with what this one stores, and fetches missing events from any region
+ * Compares what other regions store with what this region stores, and fetches missing events from any region
  * that has them (PROTOCOL §6).
  */
 export class AntiEntropy {
@@ -172,7 +172,7 @@ export class AntiEntropy {
     this.parts.missing.request(shard);
   }
 
-  /** How far this region and another one are behind each other in the shards of this process, in events. */
+  /** How far this region and another region are behind each other in the shards of this process, in events. */
   linkProgress(region: string): Pick<LinkStatus, 'lastHeartbeatMillisAgo' | 'behindHere' | 'behindThere'> {
     const { missing, peerTracker, workQueue } = this.parts;
     // Not what the receiver has: events that wait for a commit are lost with the process.
@@ -351,7 +351,7 @@ export class AntiEntropy {
 
   /**
    * Forgets the report of a region if a removed or replaced database may respond for it. Another region may have ended the stream
-   * with what this one stored before, so this one must not get more (PROTOCOL §9). A database that joins may have an outdated
+   * with what this region stored before, so this region must not get more (PROTOCOL §9). A database that joins may have an outdated
    * removal, and has to fetch from other new databases.
    */
   private dropIfEnding(range: MissingRange, source: string): boolean {

@@ -28,7 +28,7 @@ export interface BatchContext {
   /** Whether the region of an event applies differently what it changes (PROTOCOL §12). */
   readonly hasPolicyMismatch: (event: Event) => boolean;
   /**
-   * Whether the policies of the actor's region were compared with those of this one. Before that, none of its events is
+   * Whether the policies of the actor's region were compared with those of this region. Before that, none of its events is
    * applied.
    */
   readonly arePoliciesCompared: (actor: Actor) => boolean;

@@ -69,7 +69,7 @@ export class BatchData {
   }
 
   /**
-   * The entity cannot be rebuilt: its log has a gap, or a later release has applied events that this one cannot read. Events that need
+   * The entity cannot be rebuilt: its log has a gap, or a later release has applied events that this release cannot read. Events that need
    * it stay pending, and its commands are rejected with the error.
    */
   markUnreadable(key: string, error: OperatingError): void {

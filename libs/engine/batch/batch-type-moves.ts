@@ -118,7 +118,7 @@ export class BatchTypeMoves {
     if (current.phase !== phase) return done;
     if (to === kind) {
       if (!isClosing && !isAbort) return done;
-      // The next phase needs the same earlier events as this one.
+      // The next phase needs the same earlier events as this phase.
       return this.record({ kind: 'aborted', type: type.name, phase, requiredVector });
     }
     if (to === 'strong') return isClosing ? done : this.record({ kind: 'closing', type: type.name, phase });

@@ -210,7 +210,7 @@ export class EventApplier {
   }
 
   /**
-   * Whether the event, or another one of its group, had seen an event that no region will apply: that was lost with a database, or
+   * Whether the event, or another event of its group, had seen an event that no region will apply: that was lost with a database, or
    * discarded for this reason (PROTOCOL §9).
    *
    * @throws Missing
@@ -218,7 +218,7 @@ export class EventApplier {
   private isOrphaned(event: Event, readiness: Readiness): boolean {
     const { lastSeqs } = this.context;
     const { committedSeq, entities } = this.parts;
-    // A commit cannot add and remove the same mutation record. `DependencyWatch` replays the event after this one.
+    // A commit cannot add and remove the same mutation record. `DependencyWatch` replays the event after this event.
     const isCommitted = event.dot.seq <= committedSeq(event.dot.actor);
     if (lastSeqs.size === 0 || event.epoch !== undefined || !isCommitted) return false;
     // No region executes a command after it has applied an attempt of it. So this context names events of a branch that was given up.
@@ -235,7 +235,7 @@ export class EventApplier {
   /**
    * Whether an unapplied event of the entity would bring its version up to a dot. Usually that is the event with this dot. After a
    * fork, a context can name the number of an event in the other branch, which a later event covers. Every region has to wait for
-   * that one, because some have applied it before they knew that the stream ends.
+   * that event, because some have applied it before they knew that the stream ends.
    *
    * @throws Missing
    */

@@ -222,7 +222,7 @@ export class Elections {
   }
 
   /**
-   * Makes this region the leader, even if there is another one.
+   * Makes this region the leader, even if there is another leader.
    *
    * @param stopped a voter that an operator declared as lost. No promise of it is needed (PROTOCOL §8)
    * @returns the new epoch

@@ -72,7 +72,7 @@ export class LeaderAdmin {
         `${region} is running, because it received this request; send it to the remaining region`,
       );
     const { number } = memberships.latest;
-    telemetry.log('warn', 'an operator declared a voter in strong shards as stopped', { stopped, number });
+    telemetry.log('warn', 'an operator declared a voter of strong shards as stopped', { stopped, number });
     await this.parts.router.sendToOwner({ kind: 'campaign', shard, stopped });
   }
 }

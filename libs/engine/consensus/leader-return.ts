@@ -63,7 +63,7 @@ export class LeaderReturn {
     if (due) this.handover = this.takeBack(due).finally(() => (this.handover = undefined));
   }
 
-  /** Whether another region leads the shard, and this one could. */
+  /** Whether another region leads the shard, and this region could. */
   private couldLead(state: ShardState): boolean {
     const { log } = this.context;
     const { leaders, memberships } = this.parts;

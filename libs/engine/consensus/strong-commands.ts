@@ -41,7 +41,7 @@ export interface StrongCommandsParts {
 const retryPauseMillis = 25;
 /** The same for a leader that has been silent for long. */
 const retryPauseMillisMax = 500;
-/** Left to this region for its own answer after a request to another one. */
+/** Left to this region for its own answer after a request to another region. */
 export const answerMillis = 10;
 /** Entities read from the database at the same time. It bounds what one request holds beyond its response. */
 const lookupsMax = 32;
@@ -124,7 +124,7 @@ export class StrongCommands {
     return progress.until(hasChanged, clock.monotonicMillis() + Math.min(leftMillis, pauseMillis));
   }
 
-  /** Serves a command of another region, which takes this one for the leader. @throws OperatingError */
+  /** Serves a command of another region, which takes this region for the leader. @throws OperatingError */
   async serveCommand(shard: number, command: PreparedCommand, waitMillis: number): Promise<DecidedCommand> {
     const { clock } = this.context;
     const { decider } = this.parts;
@@ -268,7 +268,7 @@ export class StrongCommands {
     const { strong } = state;
     for (;;) {
       const epoch = await withTimeout(clock, this.leadershipCheck(state).run(), { deadlineMillis, late });
-      // Another region may lead by now, with commands that this one is missing.
+      // Another region may lead by now, with commands that this region is missing.
       if (!strong.isServing(this.ownActor)) throw notLeader();
       if (epoch !== undefined && sameEpoch(epoch, strong.consensus.promised)) return epoch;
       const leftMillis = deadlineMillis - clock.monotonicMillis();

@@ -36,7 +36,7 @@ export class EscrowAdmin {
     private readonly parts: EscrowAdminParts,
   ) {}
 
-  /** Transfers all usable escrow of this region to another one. @throws OperatingError invalid_request */
+  /** Transfers all usable escrow of this region to another region. @throws OperatingError invalid_request */
   async drain(to: string, execute: boolean): Promise<EscrowOperationResult> {
     if (!this.isOther(to)) throw notAnotherRegion(to);
     const own = await this.findEscrow(this.context.log.identity.region);
@@ -47,7 +47,7 @@ export class EscrowAdmin {
   }
 
   /**
-   * Revokes the escrow of a region whose database is destroyed, in favour of this one. The region may have been taken out of the
+   * Revokes the escrow of a region whose database is destroyed, in favour of this region. The region may have been taken out of the
    * settings already.
    *
    * @throws OperatingError invalid_request; precondition_failed if that region runs, or is not removed in all shards

@@ -145,7 +145,7 @@ describe('escrow with a lease', () => {
     await expect(more).rejects.toMatchObject({ code: 'insufficient_escrow' });
   });
 
-  it('is not revoked from a region that is in contact with another one', async () => {
+  it('is not revoked from a region that is in contact with another region', async () => {
     const world = await started();
     world.links.isolate('us', ['eu']);
     const short = change(world, 'eu', { op: 'spend', by: 50 }, 12_000);

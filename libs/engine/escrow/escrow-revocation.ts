@@ -61,7 +61,7 @@ class RevocationFailed extends Error {
 }
 
 /**
- * Moves the escrow of a silent or lost region to this one, the successor (PROTOCOL §8, ADR 0012). The rules are in
+ * Moves the escrow of a silent or lost region to this region, the successor (PROTOCOL §8, ADR 0012). The rules are in
  * `libs/core/crdt/escrow/revocation.ts`; this class runs their steps in the process that owns the shard, and answers
  * the other regions.
  */

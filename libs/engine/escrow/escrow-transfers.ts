@@ -177,7 +177,7 @@ export class EscrowTransfers {
     return others.reduce((sum, { region, balance }) => sum + (silent.includes(region) ? 0 : balance), own);
   }
 
-  /** Regions that may have units of which this one does not know. */
+  /** Regions that may have units of which this region does not know. */
   silentRegions(): readonly string[] {
     const { allRegions, identity } = this.context;
     return allRegions.filter(

@@ -76,7 +76,7 @@ export class LeasedWrites {
       const state = await entities.stateOf(entity);
       if (isDiscarded(type, state, dot)) throw escrowRevoked();
       // A region that has voted for a revocation does not renew the lease. A retry can find the event of another region:
-      // then the votes against that region count, also the vote of this one.
+      // then the votes against that region count, also the vote of this region.
       const voters = revocationVoters(type, state, dot.actor);
       const mayRenew = includes(state.seen, dot) && !voters.includes(identity.region);
       const now = clock.monotonicMillis();

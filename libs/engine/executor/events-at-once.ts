@@ -26,7 +26,7 @@ export function eventsAtOnce(
   return Math.min(eventsMax, Math.max(eventsMin, Math.floor(bytesMax / bytesEach)));
 }
 
-/** The length of all texts in the changes and descriptions of events. The rest of an event is small. */
+/** The length of all strings in the changes and descriptions of events. The rest of an event is small. */
 export function bytesOf(events: readonly Event[]): number {
   let bytes = 0;
   for (const { changes, description = null } of events) {

@@ -333,7 +333,7 @@ export class Executor {
   }
 
   /**
-   * Finds the item that the database rejects, whose entity cannot be decoded, or that causes an unexpected error, by halves.
+   * Finds the item that the database rejects, whose entity cannot be decoded, or that causes an unexpected error, by bisection.
    * Commits the others.
    */
   private async bisect(work: readonly ShardWork[], error: Error): Promise<readonly ShardWork[]> {

@@ -75,7 +75,7 @@ it('reads only recent events for retries, deletes and writes of an entity with a
   expect(Math.max(read.retry, read.delete, read.write), JSON.stringify(read)).toBeLessThanOrEqual(100);
 });
 
-it('rebuilds an entity while the long history of another one is still read', async () => {
+it('rebuilds an entity while the long history of another entity is still read', async () => {
   const world = await MemoryWorld.started({ regions, limits });
   for (const region of ['us', 'eu']) {
     world.links.cut(region, 'ap');

@@ -4,7 +4,7 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { sleep } from '../ports/clock.js';
 import { timingDefault } from '../ports/limits.js';
 
-it('a process that starts after another one has stopped takes over all shards during its start', async () => {
+it('a process that starts after another process has stopped takes over all shards during its start', async () => {
   const world = await MemoryWorld.started({ regions: ['eu'], shards: 4 });
   await world.run(world.region('eu').stop());
   await world.start('eu', 2);

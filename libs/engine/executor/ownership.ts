@@ -31,7 +31,7 @@ export interface OwnershipParts {
   /** This process has released shards or taken some over. The others would notice that only with their next renewal. */
   readonly onMoved: () => void;
   readonly knownTypes: Pick<TypeLearning, 'readStored'>;
-  /** The database is another one, or may be. It may be called several times for the same change. */
+  /** The database was replaced, or may have been. It may be called several times for the same change. */
   readonly onDatabaseChange: (change: DatabaseChange) => void;
 }
 
@@ -235,7 +235,7 @@ export class Ownership {
     this.parts.owners.peerProcesses = [...new Set(live.map((one) => one.address))].filter(
       (one) => one !== address,
     );
-    // A process that was killed before the start of this one may have had its address.
+    // A process that was killed before the start of this process may have had its address.
     const runMillis = clock.monotonicMillis() - this.startedMillis;
     const isShared = live.some(
       (one) => one.id !== id && one.address === address && one.ageMillis < runMillis / 2,
@@ -261,7 +261,7 @@ export class Ownership {
     // It has replaced the policy of a field. This process does the same first, and then takes the shard over again.
     if (this.parts.owners.hasChanges) return;
     const mutations = new KnownMutations(newest, generationSize(log.identity.shards));
-    // The former owner may have deleted mutation records by a clock that was ahead of this one.
+    // The former owner may have deleted mutation records by a clock that was ahead of the local clock.
     this.parts.horizon.raise(await log.mutationHorizonMillis());
     telemetry.count('shards_taken_over_total');
     const known = { leaseUntilMillis, termStarts, moves, mutations };

@@ -24,7 +24,7 @@ export class ShardOwners {
   private vacantSince: ReadonlyMap<number, number> = new Map();
   private readonly changes: (() => void)[] = [];
 
-  /** The owner may be another one by now. */
+  /** The owner may have changed by now. */
   ownerOf(shard: number): ShardOwner | undefined {
     return this.rows.get(shard);
   }

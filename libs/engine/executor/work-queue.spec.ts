@@ -399,7 +399,7 @@ describe('workers', () => {
     expect(shardsIn(workQueue.nextBatch(workerAt(workQueue, 0)))).toEqual([0, 2]);
   });
 
-  it('takes no shard of a batch in progress into another one', () => {
+  it('takes no shard of a batch in progress into another batch', () => {
     const workQueue = owning([0, 1]);
     submit(workQueue, 0, 1);
     workQueue.nextBatch(workerAt(workQueue, 0));

@@ -324,7 +324,7 @@ export class WorkQueue {
     for (const other of this.workers) if (other !== worker) other.wake.notify();
   }
 
-  /** The workers whose items the next batch of this one may take. */
+  /** The workers whose items the next batch of this worker may take. */
   private availableTo(worker: Worker): readonly Worker[] {
     for (const batch of this.inProgress.values()) if (batch.workers.includes(worker)) return [];
     const isChainDue = this.isChained && this.separateBatches >= separateBatchesMin;

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 
-it('delivers a change of a type that only another process knows, when this one has learned it', async () => {
+it('delivers a change of a type that only another process knows, when this process has learned it', async () => {
   const next: EntityTypes = new Map([...likes, ['views', { ...likes.get('likes')!, name: 'views' }]]);
   const releases = new Map([['us', likes]]);
   const world = await MemoryWorld.started({ regions: ['us'], types: next, releases });

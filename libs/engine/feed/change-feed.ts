@@ -269,7 +269,7 @@ export class ChangeFeed {
     return true;
   }
 
-  /** Whether an event up to this one was skipped and is now to be delivered. Quarantined and undecided ones are not. */
+  /** Whether an event up to this event was skipped and is now to be delivered. Quarantined and undecided ones are not. */
   private async isAnySkipped(
     shard: number,
     { actor, seq: upTo }: Dot,

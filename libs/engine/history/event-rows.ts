@@ -22,7 +22,7 @@ export function eventOfRow({ hashing }: RegionContext, row: EventRow, shard: num
   if (hashing.sha256Hex(row.bytes) !== row.hash) return undefined;
   const event = decodeStoredEvent(hashing.fromUtf8(row.bytes) ?? '');
   if (event?.shard !== shard || !sameDot(event.dot, row.dot)) return undefined;
-  // An earlier release may have stored an event that only this one can read.
+  // An earlier release may have stored an event that only this release can read.
   return row.entity.type === unreadableType || entityKey(row.entity) === entityKey(event.entity)
     ? event
     : undefined;

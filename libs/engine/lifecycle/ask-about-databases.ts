@@ -6,7 +6,7 @@ import { isTransient } from '../runtime/errors.js';
 export type DatabaseResponses = ReadonlyMap<string, DatabaseResponse>;
 
 /**
- * Asks other regions, all at once, what they know about the databases of this one and about removed regions. The result leaves out
+ * Asks other regions, all at once, what they know about the databases of this region and about removed regions. The result leaves out
  * a region that does not respond within `millisMax`, or rejects the request, as an earlier release does.
  */
 export async function askAboutDatabases(

@@ -502,7 +502,7 @@ describe('while a configured region was never started', () => {
   });
 });
 
-it('stops when the only remaining region has removed it, but not because another one is silent for a moment', async () => {
+it('stops when the only remaining region has removed it, but not because another region is silent for a moment', async () => {
   const removed = ['eu', 'ap'].map((region) => [region, [`${region}~new`]] as const);
   const { guard, lifecycle, clock, world } = guarded({ us: { removed }, ap: nothing });
   await guard.start();

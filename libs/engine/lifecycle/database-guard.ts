@@ -67,7 +67,7 @@ const watchMillis = 5_000;
 const requestMillisMax = 2_000;
 /** After this silence it is believed that a region was removed. */
 const goneMillis = 60_000;
-/** A region that has joined with another database learns it before this one serves, if another region responds in this time. */
+/** A region that has joined with another database learns it before this region serves, if another region responds in this time. */
 const firstQuestionMillisMax = 1_000;
 const tickMillis = 500;
 /** The length of a lease: other processes take over the shards of one that is paused for longer. */
@@ -126,7 +126,7 @@ export class DatabaseGuard {
     await this.stopComponents();
   }
 
-  /** Stops the region, also in its other processes. Resolves when this one has stopped. */
+  /** Stops the region, also in its other processes. Resolves when this process has stopped. */
   async reject(loss: string): Promise<void> {
     this.noteLoss(loss);
     await Promise.all([this.stopComponents(), ignoreStorageErrors(() => this.stayStopped())]);
@@ -262,7 +262,7 @@ export class DatabaseGuard {
 
   /**
    * The other regions, without those that this database and all responding regions have removed. The database alone may be older
-   * than the return of a region, and the other regions may have removed one that still has events for this one.
+   * than the return of a region, and the other regions may have removed one that still has events for this region.
    */
   private async remainingRegions(): Promise<readonly string[]> {
     const owners = await this.parts.log.owners();
@@ -306,7 +306,7 @@ export class DatabaseGuard {
     await this.rejectIfTooOld(responses);
   }
 
-  /** One faulty region of several cannot stop this one. Regions that were removed too, and are silent, do not count. */
+  /** One faulty region of several cannot stop this region. Regions that were removed too, and are silent, do not count. */
   private rejectIfRemoved(): void {
     const { clock, identity, regions } = this.parts;
     const removing = [...this.responded.values()].filter(({ removed }) =>
@@ -352,7 +352,7 @@ export class DatabaseGuard {
     return heartbeat.actor === this.parts.identity.actor ? heartbeat.renewals : 'of-another-database';
   }
 
-  /** Asks a region what it knows about the databases of this one. @returns `undefined` if it does not respond */
+  /** Asks a region what it knows about the databases of this region. @returns `undefined` if it does not respond */
   private async ask(region: string): Promise<DatabaseResponse | undefined> {
     const { clock, identity, requests } = this.parts;
     const response = (await askAboutDatabases(requests, [region], requestMillisMax)).get(region);
@@ -364,7 +364,7 @@ export class DatabaseGuard {
     )
       this.noteLoss('it has joined with another database in the meantime');
     this.responded.set(region, { ...response, atMillis: clock.monotonicMillis() });
-    // Only the first response of each region counts, so none can stop this one later without a signature.
+    // Only the first response of each region counts, so none can stop this region later without a signature.
     if (this.unheard?.delete(region) === true)
       for (const actor of namedActors(response, this.parts))
         this.rejectIfEarlier(actor, `region '${region}'`);

@@ -30,7 +30,7 @@ export interface ForksParts {
 type TimedTermStart = TermStart & { readonly wallMillis: number };
 
 const requestMillisMax = 1_000;
-/** How long a caller waits for a search. A region that is slow, or has just been partitioned, must not make this one look silent. */
+/** How long a caller waits for a search. A region that is slow, or has just been partitioned, must not make this region look silent. */
 const waitMillisMax = 500;
 /** How many of the latest epochs of a shard are checked. Each costs a query after each takeover. */
 const epochsMax = 32;
@@ -128,7 +128,7 @@ export class Forks {
       if (actor === identity.actor || !own || seq === 0 || seq > own.stored) continue;
       const dot = { actor, seq };
       if (hash === (seq === own.stored ? own.hash : await lostCommits.hashHere(shard, dot))) continue;
-      // Only an event with the signature of its region counts, so no region can make up a fork of another one.
+      // Only an event with the signature of its region counts, so no region can make up a fork of another region.
       if ((await lostCommits.isSameEvent(region, shard, dot)) === false)
         return [{ kind: 'other-event', shard, dot, region }];
     }

@@ -94,7 +94,7 @@ it('waits until a region with an empty database has found its earlier one', asyn
   expect(await apply(() => (world.region = stopped))).toMatchObject({ isApplied: true, missing: 3 });
 });
 
-it('waits until this process has stopped, if another one has noticed the loss', async () => {
+it('waits until this process has stopped, if another process has noticed the loss', async () => {
   const { world, apply } = commanded({ us: {} });
   world.region = { name: 'serving' };
   expect(await apply(() => (world.region = stopped))).toMatchObject({ isApplied: true });
@@ -159,7 +159,7 @@ it('is rejected while a region is silent that the others have not removed', asyn
   expect(await apply()).toMatchObject({ isApplied: true });
 });
 
-it('says how to continue when no region runs in which another one could be removed', async () => {
+it('says how to continue when no region runs in which another region could be removed', async () => {
   await expect(commanded({ us: 'silent' }).apply()).rejects.toThrow(/ATOLL_PEERS/);
 });
 

@@ -52,7 +52,7 @@ interface ComparedStream {
 const watchedMillis = 3_000;
 const requestMillisMax = 3_000;
 const checkMillisMax = 10_000;
-/** Earlier databases that one other region may name without the signature of this one. All regions store them for ever. */
+/** Earlier databases that one other region may name without the signature of this region. All regions store them for ever. */
 const unsignedMax = 100;
 const pauseMillis = 250;
 const bootstrapNote =
@@ -142,7 +142,7 @@ export class JoinCommand {
     return { state: 'joining', isApplied, ...report };
   }
 
-  /** The regions that have removed this one. While it joins, the removal of its earlier databases does not count. */
+  /** The regions that have removed this region. While it joins, the removal of its earlier databases does not count. */
   private async findRemovers(isJoining: boolean): Promise<readonly string[]> {
     const { identity, regions, requests } = this.parts;
     const isRemover = ({ removed }: DatabaseResponse): boolean =>
@@ -262,7 +262,7 @@ export class JoinCommand {
     return [...new Set([identity.actor, ...own, ...elsewhere])].sort();
   }
 
-  /** The databases of this region that another one names. @throws OperatingError precondition_failed if they cannot be real */
+  /** The databases of this region that another region names. @throws OperatingError precondition_failed if they cannot be real */
   private namedBy(region: string, response: DatabaseResponse): readonly Actor[] {
     const { identity } = this.parts;
     const named = [...namedActors(response, this.parts)].filter(
@@ -272,7 +272,7 @@ export class JoinCommand {
     if (named.length - signed.size <= unsignedMax) return named;
     throw new OperatingError(
       'precondition_failed',
-      `region '${region}' names ${named.length} earlier databases of this region, so it is faulty. Repair it, or stop and remove it`,
+      `region '${region}' names ${named.length} earlier databases of this region, so it is faulty. Fix it, or stop and remove it`,
     );
   }
 
@@ -294,7 +294,7 @@ export class JoinCommand {
     const { clock, database, identity } = this.parts;
     const [writer] = await Promise.all([findWriter(this.parts, watchedMillis), sleep(clock, watchedMillis)]);
     if (writer) {
-      const detail = `the Kafka cluster of ${writer.cluster} gets new records of ${writer.actor}: the earlier database of ${identity.region} is in use. If it belongs to this deployment, switch its server off first. If it belongs to another one, start this deployment anew with its own ATOLL_DEPLOYMENT`;
+      const detail = `the Kafka cluster of ${writer.cluster} gets new records of ${writer.actor}: the earlier database of ${identity.region} is in use. If it belongs to this deployment, switch its server off first. If it belongs to another deployment, start this deployment anew with its own ATOLL_DEPLOYMENT`;
       throw new OperatingError('precondition_failed', detail);
     }
     for (const [region, { renewals, renewalsAgeMillis = 0 }] of await this.askAll()) {
@@ -339,6 +339,6 @@ function twoBranches([one, other]: readonly [string, string], actor: Actor): Ope
 function ended(count: number, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
-    `this database has ${count} events of ${actor} that no other region had when they continued without it. If they serve: start the region with an empty database, and run the command again. Keep this one: its view atoll.event_view has the events that only it has`,
+    `this database has ${count} events of ${actor} that no other region had when they continued without it. If they serve: start the region with an empty database, and run the command again. Keep this database: its view atoll.event_view has the events that only it has`,
   );
 }

@@ -315,7 +315,7 @@ it('has again what only its Kafka cluster has, although another process took the
   expect(world.storedOf('eu', 'eu', 'likes', 'a')).toBe(1);
 });
 
-it('no region can speak for the new database of another one', async () => {
+it('no region can speak for the new database of another region', async () => {
   const world = await started();
   await returnTo(world, snapshotOf(world, 'eu'));
   await joined(world, 'eu');

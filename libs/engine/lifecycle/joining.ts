@@ -64,7 +64,7 @@ interface Round {
 /** Pause between two rounds. */
 const pauseMillis = 250;
 const requestMillisMax = 3_000;
-/** How long a region without a known database delays the first start of another one. */
+/** How long a region without a known database delays the first start of another region. */
 const silenceMillisMax = 10_000;
 /** After this time the other regions are asked again, because one of them may have lost what it had reported. */
 const roundMillisMax = 5_000;

@@ -46,7 +46,7 @@ export function lifecycleHandlers(
       authorize() {
         throw new OperatingError(
           'permission_denied',
-          'only an operator of this region can remove another one',
+          'only an operator of this region can remove another region',
         );
       },
       execute: ({ region, actors }, state) => shardRemovals.remove(state, region, actors),
@@ -55,7 +55,7 @@ export function lifecycleHandlers(
   } satisfies RequestHandlers;
 }
 
-/** What this region knows about the databases of another one. @throws LogUnavailable */
+/** What this region knows about the databases of another region. @throws LogUnavailable */
 async function databaseOf(
   region: string,
   log: EventLog,

@@ -71,7 +71,7 @@ describe('a region whose volume was restored from a snapshot', () => {
   });
 });
 
-describe('a region that claims to have more events of another one', () => {
+describe('a region that claims to have more events of another region', () => {
   it('cannot stop it without an event that it has signed', async () => {
     const world = await started(3);
     const [eu] = world.network.of('eu');

@@ -18,7 +18,7 @@ export interface LostCommitsParts {
 interface Comparison {
   /** The last event of this region when the other one first reported. */
   readonly firstSeq: number;
-  /** The other region stores this event, and so does this one. */
+  /** The other region stores this event, and so does this region. */
   agreedUpTo: number;
   isRunning: boolean;
   nextAtMillis: number;
@@ -30,9 +30,9 @@ const pauseMillis = 5_000;
 /**
  * Notices that the database of this region has lost commits, for example because its volume was restored from a snapshot (PROTOCOL §9).
  *
- * After this process has taken a shard over, it compares the last event of this region that another one reports. It repeats this until
+ * After this process has taken a shard over, it compares the last event of this region that another region reports. It repeats this until
  * the other region has an event that was created since, and whenever a region reports more than this database has. Only an event with
- * the signature of this region counts, so no other region can stop this one.
+ * the signature of this region counts, so no other region can stop it.
  */
 export class LostCommits {
   private isFound = false;
@@ -77,7 +77,7 @@ export class LostCommits {
   }
 
   /**
-   * Whether another region stores the same event as this one under a dot. `undefined`: it cannot prove
+   * Whether another region stores the same event as this region under a dot. `undefined`: it cannot prove
    * what it stores.
    *
    * @throws PeerUnavailable, LogUnavailable

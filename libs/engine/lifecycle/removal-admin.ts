@@ -22,7 +22,7 @@ export class RemovalAdmin {
   ) {}
 
   /**
-   * Removes a region, as far as this one is concerned. The request can be retried.
+   * Removes a region, as far as this region is concerned. The request can be retried.
    *
    * @throws OperatingError invalid_request; precondition_failed if the region runs; unavailable if that is not known, or not all shards have removed it
    */

@@ -165,7 +165,7 @@ it('a process that kept running does not take the count of a restored database f
   const world = await started();
   await stop(world, 'ap');
   world.clusters.cluster('eu').crash();
-  // Other processes have renewed leases since this one last reached the database.
+  // Other processes have renewed leases since this process last reached the database.
   world.databases.get('eu')!.restartServer().renewals += 1_000;
   await world.clock.advance(30_000);
   expect(stateOf(world, 'eu')).toBe('checking');

@@ -39,7 +39,7 @@ export class ShardRemovals {
   }
 
   /**
-   * Answers a region that continues without another one: whether this region has removed it, and what it stores. A new database
+   * Answers a region that continues without another region: whether this region has removed it, and what it stores. A new database
    * takes part when it stores what it had before.
    */
   removal(state: ShardState, region: string): JoinResponse {

@@ -41,7 +41,7 @@ async function millisOf(world: MemoryWorld, work: () => Promise<unknown>): Promi
 }
 
 describe('the search for forks', () => {
-  it('does not make a region look silent when another one has just been partitioned', async () => {
+  it('does not make a region look silent when another region has just been partitioned', async () => {
     const world = await started();
     world.links.isolate('us', ['eu', 'ap']);
     expect(await millisOf(world, () => world.region('eu').forks())).toBeLessThan(1_000);

@@ -1,4 +1,4 @@
-/** Something outside Atoll that an operator has to repair: a setting of Postgres or Kafka, a certificate, an address. */
+/** Something outside Atoll that an operator has to fix: a setting of Postgres or Kafka, a certificate, an address. */
 export interface DeploymentProblem {
   /** What has the problem, such as `Postgres`, `Kafka of eu` or `region eu`. It is a label of a metric, so it has few values. */
   readonly subject: string;

@@ -22,12 +22,12 @@ export interface IndexPosition {
 export const sortKeyBytesMax = 300;
 
 /**
- * One page of an index. The ascending order of `orderBy` is: null, false, true, numbers, texts by their first `sortedTextBytesMax`
+ * One page of an index. The ascending order of `orderBy` is: null, false, true, numbers, strings by their first `sortedTextBytesMax`
  * bytes, and then arrays and objects, which are all equal. Equal keys are ordered by the bytes of the id. `desc` reverses all of it.
  */
 export interface IndexQuery {
   readonly index: IndexDefinition;
-  /** One key for each field of `by`, in that order. Texts are well-formed. */
+  /** One key for each field of `by`, in that order. Strings are well-formed. */
   readonly where: readonly Json[];
   /** Only for an index with `orderBy`. */
   readonly range?: KeyRange | undefined;

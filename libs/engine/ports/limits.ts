@@ -79,7 +79,7 @@ const fixedLimits = {
   commandQueueMin: 128,
   /**
    * Bounded counters for which a region requests a share of new units at the same time. For others, their first spend requests
-   * it. 0: the units stay in the region that added them until another one needs some.
+   * it. 0: the units stay in the region that added them until another region needs some.
    */
   escrowSharesMax: 256,
   /** Bounded counters of which a process remembers its requests for escrow (INV-15). */

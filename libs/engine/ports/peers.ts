@@ -90,7 +90,7 @@ export interface Ack {
   readonly actor: Actor;
   readonly stored: number;
 }
-/** A region requests escrow for a bounded counter from another one. A retried request transfers nothing twice. */
+/** A region requests escrow for a bounded counter from another region. A retried request transfers nothing twice. */
 export interface EscrowRequest {
   readonly entity: EntityRef;
   readonly field: string;

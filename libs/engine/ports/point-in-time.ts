@@ -11,7 +11,7 @@ export interface ShardDot {
 }
 
 /**
- * `before`: after the events in the context of this one. `atMillis`: after the applied events with a timestamp up to then, in
+ * `before`: after the events in the context of this event. `atMillis`: after the applied events with a timestamp up to then, in
  * milliseconds since 1970.
  */
 export type Moment = { readonly before: ShardDot } | { readonly atMillis: number };

@@ -53,7 +53,7 @@ export interface BootstrapStep {
   readonly tables?: string;
 }
 
-/** An empty database that is bootstrapped from another one. Any process can do the next step. All methods throw `LogUnavailable`. */
+/** An empty database that is bootstrapped from another database. Any process can do the next step. All methods throw `LogUnavailable`. */
 export interface BootstrapTarget {
   /**
    * From now on no process takes a shard over or commits, and the region counts as stopped.

@@ -26,7 +26,7 @@ export interface RegionPorts {
 /** The further interfaces of a region that checks its database (PROTOCOL §9). */
 export interface GuardedPorts extends RegionPorts {
   readonly database: RegionDatabase;
-  /** Ends this process and starts another one: the region uses another actor now, or its components could not start. */
+  /** Ends this process and starts another process: the region uses another actor now, or its components could not start. */
   readonly restart: () => void;
 }
 
@@ -39,7 +39,7 @@ export interface RegionProcessConfig {
   readonly clientAddress?: string | undefined;
   /** The types that the code declares. */
   readonly types: EntityTypes;
-  /** All regions, including this one. */
+  /** All regions, including this region. */
   readonly allRegions: readonly string[];
   /** Regions that were closed. Their events are fetched from those that store them. */
   readonly closedRegions?: readonly string[];

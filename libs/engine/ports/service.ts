@@ -315,7 +315,7 @@ export interface LinkStatus {
   readonly failure: string | null;
   /** Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. */
   readonly blockedStreams: number;
-  /** Events that the other region stores and this one has not committed. Unknown without recent heartbeats about each shard. */
+  /** Events that the other region stores and this region has not committed. Unknown without recent heartbeats about each shard. */
   readonly behindHere: number | null;
   /** Events of this region that the other one has not confirmed. Unknown before its first heartbeat about each shard. */
   readonly behindThere: number | null;
@@ -370,10 +370,10 @@ export interface JoinReport {
   readonly onlyHere: number;
 }
 
-/** What a region knows about the removal of another one (PROTOCOL §9). */
+/** What a region knows about the removal of another region (PROTOCOL §9). */
 export interface RemovalReport {
   /**
-   * `running`: the region sends heartbeats, so it cannot be removed. `removing`: this one waits for the other regions. `removed`:
+   * `running`: the region sends heartbeats, so it cannot be removed. `removing`: this region waits for the other regions. `removed`:
    * nothing waits for the removed region any more.
    */
   readonly state: 'running' | 'not_removed' | 'removing' | 'removed';
@@ -406,7 +406,7 @@ export interface ProcessReport {
   readonly links: readonly LinkStatus[];
 }
 
-/** What a process knows without asking another one. */
+/** What a process knows without asking another process. */
 export interface LocalStatus extends ProcessReport {
   readonly region: string;
   readonly actor: string;
@@ -419,7 +419,7 @@ export interface LocalStatus extends ProcessReport {
   >;
 }
 
-/** A process of the region, as another one sees it. */
+/** A process of the region, as another process sees it. */
 export interface ProcessStatus extends Pick<ProcessReport, 'owned' | 'problem'> {
   readonly id: string;
   readonly address: string;
@@ -664,7 +664,7 @@ export interface RegionService {
   ): Promise<{ readonly region: string; readonly epoch: Epoch }>;
   /** Voters of strong shards, and the state of each shard, as far as this region knows. */
   voters(): Promise<VoterStatus>;
-  /** Adds or removes a voter in strong shards (PROTOCOL §8). */
+  /** Adds or removes a voter of strong shards (PROTOCOL §8). */
   changeVoters(
     change: VoterChange,
     options: CallOptions & { readonly dryRun: boolean },
@@ -673,9 +673,9 @@ export interface RegionService {
   typeModes(): Promise<readonly TypeModes[]>;
   /** Changes a type between strong and eventual while it is in use, or cancels such a move (PROTOCOL §8). */
   moveType(move: TypeMove, options: CallOptions): Promise<TypeMoveResult>;
-  /** Lets this region continue without another one (PROTOCOL §9). */
+  /** Lets this region continue without another region (PROTOCOL §9). */
   removeRegion(region: string, apply: boolean, waitMillis: number): Promise<RemovalReport>;
-  /** Transfers all escrow of this region to another one, before this region is taken down. */
+  /** Transfers all escrow of this region to another region, before this region is taken down. */
   drainEscrow(to: string, execute: boolean): Promise<EscrowOperationResult>;
   /**
    * Takes over the escrow of a region whose database is destroyed (PROTOCOL §8).

@@ -130,7 +130,7 @@ export interface VerificationLog {
   /**
    * Replaces the row of an entity with its entries in indexes, and deletes its checkpoint. No batch of the shard may be in progress.
    *
-   * @returns false if the fence or the base snapshot is another one. Nothing has changed then
+   * @returns false if the fence or the base snapshot differs. Nothing is written then
    */
   replaceEntity(replacement: EntityReplacement): Promise<boolean>;
   verificationRecord(name: 'results' | 'background'): Promise<string | undefined>;

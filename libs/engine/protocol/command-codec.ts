@@ -39,7 +39,7 @@ import type { PreparedCommand } from '../shard/prepared-command.js';
 
 /*
  * Commands and their outcomes, as processes and regions send them to each other. The limits are those of clients: a region
- * cannot make another one store what no client of that region could.
+ * cannot make another region store what no client of that region could.
  */
 
 export const actor = text(actorLengthMax, 1);
@@ -167,7 +167,7 @@ export function lastDot({ dot, also }: Pick<DecidedCommand, 'dot' | 'also'>): Do
   return also?.at(-1)?.dot ?? dot;
 }
 
-/** A later release may have further codes. They are errors that this one cannot handle. */
+/** A later release may have further codes. They are errors that this release cannot handle. */
 const errorCode = custom<ErrorCode>('an error code', {
   write: (code) => code,
   read: (json) =>

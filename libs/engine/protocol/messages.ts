@@ -127,7 +127,7 @@ const shardRequest = {
   command: { shard, command: preparedCommand, waitMillis },
   /** Asks a region to accept a database in place of earlier ones of the asking region. `lastSeqs`: where these end, once that is certain. */
   join: { shard, replacementRecord, lastSeqs },
-  /** Only inside a region, from an operator who removes another one. `actors`: its databases. */
+  /** Only inside a region, from an operator who removes another region. `actors`: its databases. */
   remove: { shard, region, actors: list(actor, actorsMax) },
   /** Asks whether the receiver has removed a region too. */
   removal: { shard, region },

@@ -15,7 +15,7 @@ import {
 } from './messages.js';
 import type { ProcessRequests } from './process-requests.js';
 
-/** Handles a request about one shard. Another region or this one sends it. */
+/** Handles a request about one shard. It comes from this region or from another. */
 export interface ShardHandler<R> {
   /** Called in the process that owns the shard. @throws OperatingError */
   readonly execute: (request: R, state: ShardState) => Promise<Response> | Response;

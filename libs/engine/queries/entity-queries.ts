@@ -67,7 +67,7 @@ export class EntityQueries {
     const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
     const query = { ...selection, after, limit, bytesMax, countMax };
     const { page, ...result } = await this.readAtLevel({ query, level, session, deadlineMillis });
-    // No entity of the page names the event that has removed another one from it.
+    // No entity of the page names the event that has removed another entity from it.
     const seen = [
       page.lastApplied,
       ...(level.kind === 'causal' ? result.outcomes.map((one) => one.after) : []),

@@ -17,7 +17,7 @@ export type BoundedLevel = Extract<Level, { readonly kind: 'bounded' }>;
 export interface FreshReadsParts {
   readonly cursors: RegionCursors;
   readonly staleness: Staleness;
-  /** Fetches at once what another region has reported and this one is missing. */
+  /** Fetches at once what another region has reported and this region is missing. */
   readonly antiEntropy: Pick<AntiEntropy, 'receiveCursors'>;
   /** Checked again when this process may have lost a shard without noticing. */
   readonly owners: Pick<ShardOwners, 'refresh'>;
@@ -81,8 +81,8 @@ export class FreshReads {
   }
 
   /**
-   * Waits until this region stores everything of the shard that a majority of regions, including this one,
-   * stored at the time of the call. Returns these cursors. If a region reports events of another one that do not arrive, that
+   * Waits until this region stores everything of the shard that a majority of regions, including this region,
+   * stored at the time of the call. Returns these cursors. If a region reports events of another region that do not arrive, that
    * one is asked whether they exist.
    *
    * @throws OperatingError no_quorum, not_caught_up
@@ -240,7 +240,7 @@ export class FreshReads {
     });
   }
 
-  /** Cursors of enough regions to form a majority with this one. @throws OperatingError no_quorum */
+  /** Cursors of enough regions to form a majority with this region. @throws OperatingError no_quorum */
   private async readMajority(
     shard: number,
     deadlineMillis: number,

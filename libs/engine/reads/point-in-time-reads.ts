@@ -184,7 +184,7 @@ export class PointInTimeReads {
 }
 
 /**
- * Adds the compacted events of an entity to a cut at a time, which may not include them.
+ * Adds the compacted events of an entity to a consistent cut, which may not include them.
  *
  * @param baseSnapshot read after the cut was made
  * @throws OperatingError history_compacted

@@ -9,7 +9,7 @@ import type { ReadOptions, WriteOptions } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
 const leader = 'us';
-/** No sum of some of them equals another one, so a duration shows which links were used. */
+/** No sum of some of them equals another round trip, so a duration shows which links were used. */
 const roundTripMillis = { usEu: 80, usAp: 180, euAp: 230 };
 const { usEu, usAp, euAp } = roundTripMillis;
 /** Much less than the shortest round trip. */

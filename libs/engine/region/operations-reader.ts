@@ -30,7 +30,7 @@ export interface OperationsReaderParts {
 
 /** How long the database, or another process of this region, delays each of the two steps of `read`. */
 const waitMillisMax = 1_000;
-/** A region that has just been partitioned must not delay the status of this one for long. */
+/** A region that has just been partitioned must not delay the status of this region for long. */
 const requestMillisMax = 500;
 
 /** Collects the facts that show unfinished operations, from this region and from the others. */

@@ -81,7 +81,7 @@ export class Readiness {
       return (
         this.wasReady && !this.parts.owners.isVacantSince(shard, askedMillis - vacantLeasesMax * leaseMillis)
       );
-    // A lease from before the start may be that of a killed process, such as the one that this one replaces.
+    // A lease from before the start may be that of a killed process, such as the one that this process replaces.
     return this.wasReady || askedMillis - (leaseMillis - leaseRemainingMillis) >= this.startedMillis;
   }
 }

@@ -127,7 +127,7 @@ export class RegionProcess implements RegionService {
     this.lifecycle.note({ kind: 'components-started' });
   }
 
-  /** Passes the shards to the other processes of the region, if there are any. This one then forwards its commands to them. */
+  /** Passes the shards to the other processes of the region, if there are any. This process then forwards its commands to them. */
   leave(): Promise<void> {
     return this.components.executor.leave();
   }
@@ -203,7 +203,7 @@ export class RegionProcess implements RegionService {
     return this.components.readiness.whyNotReady();
   }
 
-  /** Whether the database fails for this process, and works for another one of the region. */
+  /** Whether the database fails for this process, and works for another process of the region. */
   async hasLostDatabaseAlone(): Promise<boolean> {
     const { owners, status } = this.components;
     return owners.isDatabaseFailing && !this.rejection && (await status.hasAnyLease(owners.peerProcesses));
@@ -474,7 +474,7 @@ export class RegionProcess implements RegionService {
   }
 }
 
-/** @param restart see `GuardedPorts`. Absent: the process has no `DatabaseGuard`, and ignores that its database may be another one */
+/** @param restart see `GuardedPorts`. Absent: the process has no `DatabaseGuard`, and ignores that its database may have been replaced */
 export function createRegionProcess(
   ports: RegionPorts,
   config: RegionProcessConfig,

@@ -50,7 +50,7 @@ it('is the same from both processes, with the counts and problems of the other o
   }
 });
 
-it('knows no counts while a process is silent, and lists it as lost until another one starts', async () => {
+it('knows no counts while a process is silent, and lists it as lost until another process starts', async () => {
   const world = await started(['us']);
   // The database learns nothing of the end of a process that is killed.
   const release = vi.spyOn(MemoryEventLog.prototype, 'release').mockResolvedValue();

@@ -57,7 +57,7 @@ export function combineStatus(
 
 type Total = (counts: readonly (number | null)[]) => number | null;
 
-/** A process that has ended without releasing its shards is listed until another one starts. */
+/** A process that has ended without releasing its shards is listed until another process starts. */
 function describeProcess(
   { id, address, ageMillis, answer }: AskedProcess,
   reports: readonly ProcessReport[],

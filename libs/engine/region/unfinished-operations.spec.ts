@@ -253,7 +253,7 @@ describe('a removal', () => {
     expect(await becomesStable(world, 'ap')).toBe(true);
   });
 
-  it('does not skip a region that only this one has removed', async () => {
+  it('does not skip a region that only this region has removed', async () => {
     const world = await started({ regions: [...regions, 'sa'] });
     await like(world, 'sa');
     await stop(world, 'eu');

@@ -40,7 +40,7 @@ export function unfinishedOperations(facts: OperationFacts): readonly Unfinished
   ];
 }
 
-/** Whether this region continues without another one, in all shards. */
+/** Whether this region continues without another region, in all shards. */
 export function isRemovalComplete(shards: readonly ShardOwner[], region: string): boolean {
   return shards.length > 0 && shards.every(({ actors }) => actors.removed.get(region)?.isComplete === true);
 }

@@ -43,7 +43,7 @@ async function upgrade(region: string, protocol: ProtocolRange): Promise<void> {
 const increment = (region: string, type: string): Promise<unknown> =>
   world.run(world.region(region).submit(world.incrementCommand(type, '1', 1), wait));
 
-/** The likes that each region shows after everybody has liked once more. */
+/** The likes that each region shows after one more like in every region. */
 async function likeEverywhere(): Promise<readonly unknown[]> {
   for (const region of regions) await increment(region, 'likes');
   // Longer than the wait for a region whose types cannot be compared.

@@ -25,7 +25,7 @@ export class IncompleteGroups {
     return this.streams.size === 0 ? 0 : (this.streams.get(streamKey(shard, actor))?.length ?? 0);
   }
 
-  /** Number of events that the current group of a stream still is missing. */
+  /** Number of events that the current group of a stream is still missing. */
   missing(shard: number, actor: Actor): number {
     if (this.streams.size === 0) return 0;
     const events = this.streams.get(streamKey(shard, actor));

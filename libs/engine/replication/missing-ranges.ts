@@ -3,7 +3,7 @@ import type { Limits } from '../ports/limits.js';
 import { Signal } from '../runtime/signal.js';
 import { streamKey } from '../runtime/stream-key.js';
 
-/** Events of one stream that another region stores and this one does not. */
+/** Events of one stream that another region stores and this region does not. */
 export interface MissingRange {
   readonly shard: number;
   readonly actor: Actor;
@@ -143,7 +143,7 @@ export class MissingRanges {
     for (const key of this.ignored.keys()) if (key.startsWith(`${shard} `)) this.ignored.delete(key);
   }
 
-  /** Number of events that a region is believed to store and this process still is missing. */
+  /** Number of events that a region is believed to store and this process is still missing. */
   behind(region: string, nextSeq: (shard: number, actor: Actor) => number): number {
     let events = 0;
     for (const range of this.byStream.values()) {

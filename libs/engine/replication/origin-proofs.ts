@@ -24,7 +24,7 @@ const noProof = new Uint8Array();
 
 /**
  * Proofs that a region created the events of a stream, up to a certain one (PROTOCOL §3). Any region can pass them on with
- * the events, and none can make them for another one.
+ * the events, and none can make them for another region.
  *
  * Each event contains the hash of its predecessor. So a signature over the hash of one event covers the whole stream up to
  * that event. A proof is such a signature, over one hash or up to eight of different streams, followed by these hashes.

@@ -59,7 +59,7 @@ describe('INV-15: unapplied events', () => {
       .region('eu')
       .changes({}, ({ entity }) => Promise.resolve(void delivered.push(entity.id)));
     await world.run(feed.started);
-    // eu receives changes of us that have seen one of ap, and cannot fetch that one.
+    // eu receives changes of us that have seen one of ap, and cannot fetch that change.
     world.links.isolate('ap', ['eu']);
     world.links.cut('eu', 'us');
     await add('ap', 'waiting');

@@ -187,7 +187,7 @@ describe('an entity of a type with `expires`', () => {
     expect(JSON.parse(world.databases.get('us')!.entities.get('cart/1')!.state).events).toBe(10);
   });
 
-  it('stays while its region is missing a change of another one, also if it is old enough', async () => {
+  it('stays while its region is missing a change of another region, also if it is old enough', async () => {
     const slow = { retentionCheckMillis: 250, watermarkMillis: 3_000, historyDayMillis: 3_000 };
     const timing = new Map(regions.map((region) => [region, slow]));
     const { world, send, write, valueIn } = await start('cart', { timing, skewMillis: new Map() });

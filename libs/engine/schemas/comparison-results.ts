@@ -44,7 +44,7 @@ export class ComparisonResults {
     return this.rejected.get(region)?.has(type) ?? false;
   }
 
-  /** True if the region applies what the event changes otherwise than this one. */
+  /** True if the region applies what the event changes differently from this region. */
   isEventRejected({ dot, entity: { type }, changes }: Pick<Event, 'dot' | 'entity' | 'changes'>): boolean {
     const region = regionOf(dot.actor);
     const rejected = this.rejected.get(region);

@@ -12,7 +12,7 @@ export class FieldUsage {
   private readonly changing = new Map<string, number>();
   /** As `type.field`: the results of `isRemoved` that were true. */
   private readonly removed = new Set<string>();
-  /** As `type.field`: what another process of this region has declared since this one started. */
+  /** As `type.field`: what another process of this region has declared since this process started. */
   private readonly ofOtherProcesses = new Set<string>();
   private nowMillis = 0;
 
@@ -32,7 +32,7 @@ export class FieldUsage {
     ofType.set(region, now);
   }
 
-  /** A process of another region has a description of the type that this one has not received. */
+  /** A process of another region has a description of the type that this region has not received. */
   mayChange(type: string): void {
     this.changing.set(type, this.nowMillis);
   }

@@ -37,7 +37,7 @@ export interface KnownTypesParts {
  *     decide what is new ──► store it in the database ──► use what the database returns
  *     (learned-descriptions.ts)      (storeAndUse)                   (use)
  *
- * It is stored before it is used. So every process of the region can read what another one has written, also after a rollback.
+ * It is stored before it is used. So every process of the region can read what another process has written, also after a rollback.
  */
 export class KnownTypes {
   /** By type: everything that the database describes. */
@@ -248,7 +248,7 @@ function declaredFields({ fields }: TypeDescription): ReadonlySet<string> {
   );
 }
 
-/** Whether the same regions declare the fields that this one does not, or declare them differently. */
+/** Whether the same regions declare the fields that this process does not, or declare them differently. */
 function sameRegions(one: EntityType, other: EntityType): boolean {
   for (const [name, { declaredIn, disputedWith, isRemoved }] of one.fields) {
     const same = other.fields.get(name);

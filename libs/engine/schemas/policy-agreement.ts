@@ -48,7 +48,7 @@ interface Comparison {
  * (PROTOCOL §12). Events are not applied if they change a field that the region applies otherwise, or if the type as a whole
  * differs.
  *
- * After a start, events of a region are not applied until its types have been compared. If the region is unreachable, another one
+ * After a start, events of a region are not applied until its types have been compared. If the region is unreachable, another region
  * can report the result, if it knows the same types as this process and has compared them itself. Otherwise the events are
  * accepted when the region has been silent for a while, because they may be all that is left of that region. If it has any, the log has an error.
  */
@@ -88,7 +88,7 @@ export class PolicyAgreement {
         this.setDiffering(other, new Set(differing));
   }
 
-  /** The region runs an incompatible version. Its events wait until it has another one, and is compared again. */
+  /** The region runs an incompatible version. Its events wait until it has another version, and is compared again. */
   forget(region: string): void {
     this.silentMillis.delete(region);
     this.directlyCompared.delete(region);
@@ -168,7 +168,7 @@ export class PolicyAgreement {
   }
 
   /**
-   * Asks a region for the descriptions of types, and learns what this process is missing. Retried with each heartbeat until it succeeds.
+   * Asks a region for the descriptions of types, and learns what this process is missing. It is retried with each heartbeat until it succeeds.
    */
   private async learnFrom(
     heartbeat: Pick<Heartbeat, 'region' | 'typeHashes'>,
@@ -217,7 +217,7 @@ export class PolicyAgreement {
     }
   }
 
-  /** The fields for which the code of the region declares another policy than that of this one. */
+  /** The fields for which the code of the region declares another policy than that of this region. */
   private disputesWith(region: string): readonly string[] {
     return [...this.context.userTypes.values()].flatMap(({ name, fields }) =>
       [...fields].flatMap(([field, { disputedWith }]) =>
@@ -250,7 +250,7 @@ export class PolicyAgreement {
     }
   }
 
-  /** It is normal that a region starts later than this one, and that its first event arrives just before its first heartbeat. */
+  /** It is normal that a region starts later than this region, and that its first event arrives just before its first heartbeat. */
   private reportUnverified(passedMillis: number): void {
     const { telemetry, timing } = this.context;
     for (const [region, millis] of this.unverified) {

@@ -69,7 +69,7 @@ export interface EntityCacheParts {
   readonly stable: (shard: number) => VersionVector;
 }
 
-/** Memory of an entry besides its texts and state, of a conflict, and of a command in an index. */
+/** Memory of an entry besides its strings and state, of a conflict, and of a command in an index. */
 const encodedBytes = 220;
 const decodedBytes = 280;
 const conflictBytes = 520;

@@ -9,7 +9,7 @@ interface Lookup {
   readonly reject: (error: unknown) => void;
 }
 
-/** Reading so many events that nobody wants costs less than another statement. */
+/** Reading so many unneeded events costs less than another statement. */
 const gapEventsMax = 16;
 
 /**

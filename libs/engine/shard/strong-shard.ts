@@ -34,7 +34,7 @@ export interface UndecidedEvent {
   readonly entity: EntityRef;
   /** Absent after a change of the shard's owner, until the event is read from the log. */
   readonly epoch?: string;
-  /** The last event of its group, if that is another one: it decides for the whole group. */
+  /** The last event of its group, if that is another event: it decides for the whole group. */
   readonly last?: Dot;
   /** Absent if memory was short (INV-15). It is read from the log again when it is decided. */
   readonly event?: Event;
@@ -151,7 +151,7 @@ export class StrongShard {
     return true;
   }
 
-  /** The highest epoch that any region is known to have promised, this one included. */
+  /** The highest epoch that any region is known to have promised, this region included. */
   get highestEpoch(): Epoch {
     return laterEpoch(this.observedEpoch, this.consensus.promised);
   }

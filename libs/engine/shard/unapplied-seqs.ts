@@ -2,7 +2,7 @@ import type { UnappliedRow } from '../ports/event-log.js';
 import { isWaitingFor } from '../ports/pending-rows.js';
 import { SortedSeqs } from './sorted-seqs.js';
 
-/** Whether events that depend on this one have to wait. They do not wait for quarantined and undecided events. */
+/** Whether events that depend on this event have to wait. They do not wait for quarantined and undecided events. */
 export function isAwaited(row: UnappliedRow): boolean {
   return row.state === 'pending' && !isWaitingFor(row, 'undecided');
 }

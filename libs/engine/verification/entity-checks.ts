@@ -310,7 +310,7 @@ export class EntityChecks {
     return { digest, isCorrect: await this.isCorrect(subject, digest, source) };
   }
 
-  /** Reads the base snapshots of entities with one statement, and their short histories with another one. @returns by id */
+  /** Reads the base snapshots of entities with one statement, and their short histories with another statement. @returns by id */
   private async readAhead(subjects: readonly Subject[]): Promise<ReadonlyMap<string, ReadAhead>> {
     const { context } = this;
     if (subjects.length === 0) return new Map();

@@ -16,7 +16,7 @@ export interface RepairParts extends AskedRegionsParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
 }
 
-/** Events that one repair restores. A database that is missing more is replaced. */
+/** Events that one repair restores. If more are missing, the database has to be replaced. */
 const restoredMax = 256;
 
 /** The repair cannot prove that its result would be correct. */
@@ -128,7 +128,7 @@ export class Repair {
   }
 
   /**
-   * Whether other regions confirm the replay of this one.
+   * Whether other regions confirm the replay of this region.
    *
    * @param isProven hashes prove all that the replay has read. A majority is enough then; otherwise no region may contradict
    */
@@ -168,7 +168,7 @@ export class Repair {
       (trusted === undefined || (hasBaseSnapshot && baseSnapshot === undefined))
     )
       throw new RepairRejected(
-        'fewer than two other regions agree, or not all; name the correct one with --from',
+        'fewer than two other regions agree, or not all; name the correct region with --from',
       );
     throw new RepairRejected(
       baseSnapshot === undefined

@@ -524,7 +524,7 @@ describe('a repair', () => {
     expect(await repair(world, 'a')).toBe('rejected');
   });
 
-  it('keeps a correct row if one region confirms the replay of a damaged base snapshot, and another one does not', async () => {
+  it('keeps a correct row if one region confirms the replay of a damaged base snapshot, and another region does not', async () => {
     const world = await worldWith(['a']);
     await compactEvents(world, 'a');
     const correct = rowOf(world, 'a');

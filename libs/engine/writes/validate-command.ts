@@ -49,7 +49,7 @@ export function validateForwarded(
   shard: number,
   rules: CommandRules & { readonly shards: number },
 ): void {
-  // An event in the wrong shard would be rejected by every other region, and end the stream of this one.
+  // An event in the wrong shard would be rejected by every other region, and end the stream of this region.
   if (shardOfEntity(command.entity, rules) !== shard)
     throw new OperatingError('invalid_request', `${entityKey(command.entity)} is not in shard ${shard}`);
   validateParts(command, rules);

@@ -21,10 +21,10 @@ import { policyOf } from './region-facts.js';
 
 /** No further change is started after this time. A browser gives up its request after 10 s, and would send the same ones again. */
 const workMillisMax = 7_000;
-/** Wait in the region. It leaves time to try another one. */
+/** Wait in the region. It leaves time to try another region. */
 const maxWaitMillis = 2_000;
 
-/** `pin`: all steps of one attempt use the same region. A session that continued in another one could be missing the earlier changes. */
+/** `pin`: all steps of one attempt use the same region. A session that continued in another region could be missing the earlier changes. */
 interface Attempt {
   readonly region: RegionClient;
   readonly signal: AbortSignal;

@@ -85,7 +85,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
       throw new LiveError('invalid_request', 'The body must have the type application/json.');
     const user: unknown = this.options.user(request);
     if ((typeof user !== 'string' && typeof user !== 'number') || user === '')
-      throw new LiveError('unauthenticated', 'Nobody is signed in.');
+      throw new LiveError('unauthenticated', 'No user is signed in.');
     return { rules, user: String(user), request };
   }
 

@@ -48,7 +48,7 @@ export interface Caller extends Sender {
 export const noReadAccess = 'You may not see this.';
 
 /**
- * Asks the rules for one request. Each method returns the reason of a rejection, or `undefined` if the rule allows.
+ * Asks the rules for one request. Each method returns the reason for a rejection, or `undefined` if the rule allows.
  *
  * @throws LiveError `unavailable` if a rule throws
  */

@@ -15,7 +15,7 @@ export type Operation<S> = (
 /** One request of the load. Times are those of `performance.now()`. */
 export interface Sample {
   readonly operation: string;
-  /** The region nearest to the client. Another one may have responded. */
+  /** The region nearest to the client. Another region may have responded. */
   readonly region: string;
   /** When the request was due. A late start counts as latency. */
   readonly dueMillis: number;

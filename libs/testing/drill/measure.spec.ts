@@ -117,7 +117,7 @@ const writtenInUs = (mutationId: string): Written => ({
   region: 'us',
 });
 
-it('an acknowledged write is at risk if no other region has it, also while another one is down', async () => {
+it('an acknowledged write is at risk if no other region has it, also while another region is down', async () => {
   const down = { region: 'ap', writeStatus: () => Promise.reject(new Error('no response')) };
   const others = [regionWith('eu', { a: 'stored' }), down as unknown as RegionClient];
   const writes = ['a', 'b'].map((id) => ({ ...writtenInUs(id), atMillis: -Infinity }));

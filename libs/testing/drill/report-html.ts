@@ -55,7 +55,7 @@ ${numbers(total, report.operations)}
 <p class="legend">${regions.map((region, index) => `<span style="color:${colorOf(index)}">━ ${escape(region)}</span>`).join('')}</p>
 <p class="legend">${steps.map(({ name: step }, index) => `<span><b>${index + 1}</b> ${escape(step)}</span>`).join('')}</p>
 ${charts.map(([title, valuesOf]) => chart(title, Object.values(timeline).map(valuesOf), steps)).join('')}
-<p class="note">Requests count for the region nearest to the client, also when another one responded.</p>
+<p class="note">Requests count for the region nearest to the client, also when another region responded.</p>
 <h2>Steps</h2>
 ${steps.map(describeStep).join('')}
 <p class="note">The numbers of a step cover the time until the next one. The time to recover is the longest time in which requests were due and none succeeded, of all clients of one region, or in which a single one waited. It counts in the step in which it began. A read is stale if it is missing a write that had been acknowledged before it was sent.</p>

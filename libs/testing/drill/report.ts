@@ -8,7 +8,7 @@ type AtMost = number | Readonly<Record<string, number>>;
 export interface Expectations {
   /** Requests that failed for the client, after all its attempts in all regions. */
   readonly failedRequests?: AtMost;
-  /** Latency that 99 % of the successful requests kept. */
+  /** 99th percentile of the latency of successful requests. */
   readonly p99Millis?: AtMost;
   /** The time to recover: the longest time in which the clients of one region sent requests without success, or a single request waited. */
   readonly longestPauseMillis?: AtMost;

@@ -126,7 +126,7 @@ describe('a request whose body has not arrived', () => {
   });
 });
 
-it('frees the places of requests whose responses wait for another one when their connection ends', async () => {
+it('frees the places of requests whose responses wait for another response when their connection ends', async () => {
   const { hostname, port } = new URL(base);
   const socket = connect(Number(port), hostname).on('error', () => undefined);
   const get = (url: string): string =>

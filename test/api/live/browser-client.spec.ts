@@ -191,7 +191,7 @@ describe('a change', () => {
     expect(item.current().pending).toBe(0);
   });
 
-  it('throws when 1 000 are pending, which are then sent 100 at a time, and of which the last 100 are kept', async () => {
+  it('throws when 1,000 are pending, which are then sent 100 at a time, and of which the last 100 are kept', async () => {
     const browser = startBrowser();
     const { item } = await browser.openOffline('many');
     for (let count = 0; count < 1_000; count += 1) item.change(like);
@@ -411,7 +411,7 @@ describe('a tab', () => {
     expect(item.current().value?.likes).toBe(1);
   });
 
-  it('deletes the oldest of more than 1 000 records, unless it has pending changes or rejections', async () => {
+  it('deletes the oldest of more than 1,000 records, unless it has pending changes or rejections', async () => {
     const browser = startBrowser({ change: ({ id }) => id !== 'rejected' });
     const first = browser.open();
     first.item('rejected').change(like);

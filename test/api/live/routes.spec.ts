@@ -231,7 +231,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       expect(await storedEvents(id)).toBe(0);
     });
 
-    it('returns a text as its difference, and ignores fields that are no text', async () => {
+    it('returns a text as its difference, and ignores fields that are not text fields', async () => {
       const texts = { body: '', likes: '', constructor: '' };
       const result = await sync(
         newId(),
@@ -298,7 +298,7 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
       expect(await storedEvents(id)).toBe(0);
     });
 
-    it('answer another user, and nobody, with 401', async () => {
+    it('answer another user, and a request without a user, with 401', async () => {
       const id = newId();
       for (const [cookie, user] of [
         ['user=bob', 'ada'],

@@ -184,7 +184,7 @@ describe('a stream', () => {
     ];
     const ids = Array.from({ length: 1_000 }, (_, index) => `many-${index}`);
     const streams: Awaited<ReturnType<typeof watch>>[] = [];
-    // In groups: on a busy machine, the last of 1 000 reads would time out while it waits for a connection.
+    // In groups: on a busy machine, the last of 1,000 reads would time out while it waits for a connection.
     while (streams.length < ids.length) {
       const group = ids.slice(streams.length, streams.length + 25);
       streams.push(...(await Promise.all(group.map((id) => watch([id], id)))));

@@ -254,7 +254,7 @@ export function commitContract(opened: Opened): void {
     expect(await stored()).toHaveLength(3);
   });
 
-  test('rejects a text that it cannot store', async () => {
+  test('rejects a string that it cannot store', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);
     const invalid = writer.next({ entities: [entityRow(cart('a\0b'))] });

@@ -35,7 +35,7 @@ import {
 /** A query, and the ids that it finds in ascending order. */
 type Answer = readonly [query: PartialQuery, ids: readonly string[]];
 
-/** A text that Postgres cannot compress, of characters with three bytes. */
+/** A string that Postgres cannot compress, of characters with three bytes. */
 function noise(length: number, seed: string): string {
   const bytes = createHash('shake256', { outputLength: 2 * length })
     .update(seed)
@@ -263,7 +263,7 @@ export function indexesContract(opened: () => { readonly log: EventLog; readonly
     );
   });
 
-  test('take texts of 100 KB and the longest id, and order texts by their first 256 bytes', async () => {
+  test('take strings of 100 KB and the longest id, and order strings by their first 256 bytes', async () => {
     const long = noise(34_000, 'text');
     const [first, second, third, fourth] = ['a', 'b', 'c', 'd'].map((start) => start + noise(799, start)) as [
       string,

@@ -81,7 +81,7 @@ const shardOf = (dot: string): number => Number(dot.split(':')[1]);
 
 /**
  * A new entity whose shard a process of the leader's region owns, by the index of the process. Only that process is certain
- * to name the cause of a failure: another one reports a timeout if the response of the owner is late.
+ * to name the cause of a failure: another process reports a timeout if the response of the owner is late.
  */
 async function newNoteOwnedBy(index: number, newEntity = newNote): Promise<EntityRef> {
   const readOwned = async () => (await readTopology(harness.clientsOf(leader)[index]!)).owned;

@@ -38,5 +38,5 @@ const customer = entity({
   indexes: { byRegister: { orderBy: 'register' }, byElement: { by: ['added'] } },
 });
 
-/** Each policy that can store a text. The type keeps its events: only an erasure deletes some. */
+/** Each policy that can store a string. The type keeps its events: only an erasure deletes some. */
 export default withHistory(defineAtoll({ entities: { customer } }), []);

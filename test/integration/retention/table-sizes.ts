@@ -21,10 +21,10 @@ export async function measureTables(url: string): Promise<readonly TableSize[]> 
   return (await execute(url, queries.join(' union all '))) as readonly TableSize[];
 }
 
-/** A table of one row can get a second one, and one page more is more than 10 % of a small table. */
+/** A table of one row can get a second one, and one page more is more than 10% of a small table. */
 const least = { rows: 1, bytes: 8 * 8_192 };
 
-/** The tables that are more than 10 % larger on a day of the second half than on any day of the first one. */
+/** The tables that are more than 10% larger on a day of the second half than on any day of the first one. */
 export function grownTables(days: readonly (readonly TableSize[])[]): readonly string[] {
   const halves = [days.slice(0, days.length / 2), days.slice(days.length / 2)].map((half) => half.flat());
   return (days[0] ?? []).flatMap(({ name }) =>

@@ -76,7 +76,7 @@ export const damages = {
     plant: ({ database, entity }) => void database.entities.delete(entityKey(entity)),
   },
   'earlier row': { cause: 'row', plant: (victim) => changeRow(victim, () => victim.earlier) },
-  /** The entity has no events, and `earlier` is the row of another one. */
+  /** The entity has no events, and `earlier` is the row of another entity. */
   'row added': {
     cause: 'row',
     plant: ({ database, entity, earlier }) =>

@@ -101,7 +101,7 @@ export class Client {
     return sent;
   }
 
-  /** Like a browser with an outbox: its region is gone, so it sends its last commands to another one, in their order. */
+  /** Like a browser with an outbox: its region is gone, so it sends its last commands to another region, in their order. */
   private async failOver(): Promise<void> {
     this.region = this.random.pick(this.world.others(this.region));
     this.world.tally('outbox sent again');

@@ -38,7 +38,7 @@ function wrongType(value: Json): Json {
 
 function tooLong(value: Json): Json | undefined {
   if (typeof value === 'number') return Number.MAX_SAFE_INTEGER;
-  // More than any limit of a text in an event.
+  // More than any limit of a string in an event.
   if (typeof value === 'string') return 'x'.repeat(601);
   if (Array.isArray(value)) return Array.from({ length: 1_100 }, () => (value as readonly Json[])[0] ?? 0);
   if (!isObject(value)) return undefined;

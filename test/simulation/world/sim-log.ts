@@ -36,7 +36,7 @@ export const noCommitFaults: CommitFaults = {
 
 /** A region's database with its current faults. */
 export interface SimDatabase {
-  /** Another one after a restore. */
+  /** Another database after a restore. */
   memory: MemoryDatabase;
   readonly clock: ManualClock;
   readonly random: SeededRandom;

@@ -11,7 +11,7 @@ const entitiesPerPage = 50;
 /** Between two queries of an index that is being built. */
 const buildPauseMillis = 1_000;
 
-/** A text that is just less than `id`: a list after it begins with `id`. */
+/** A string that is just less than `id`: a list after it begins with `id`. */
 function justBefore(id: string): string {
   const characters = Array.from(id);
   const last = characters.pop()?.codePointAt(0) ?? 0;

@@ -53,5 +53,5 @@ function listOf<Part>(
   return { kind, items, omitted: parts.length - items.length };
 }
 
-/** An empty text would be invisible. */
+/** An empty string would be invisible. */
 const textOf = (value: Json): string => (value === '' ? '""' : shorten(formatValue(value)));

@@ -3,7 +3,7 @@ import type { EntityQuery, EntityTypeDescription, Json } from '@atoll/api/types.
 import { isObject } from '../describe-change.js';
 import { formsOf, type OperationForm } from '../operation-forms.js';
 
-/** One end of a range. An empty text leaves it open. */
+/** One end of a range. An empty string leaves it open. */
 export interface RangeEnd {
   readonly operator: 'gt' | 'gte' | 'lt' | 'lte';
   readonly text: string;
@@ -13,7 +13,7 @@ export interface RangeEnd {
 export interface IndexChoice {
   /** Empty: all entities, by id. */
   readonly index: string;
-  /** By field. An empty text stands for `null`, and `""` for the empty text. */
+  /** By field. An empty string stands for `null`, and `""` for the empty string. */
   readonly where: ReadonlyMap<string, string>;
   readonly lower: RangeEnd;
   readonly upper: RangeEnd;
@@ -96,7 +96,7 @@ function readKey({ input }: KeyInput, text: string): Json {
   try {
     return parseJson(text) as Json;
   } catch {
-    // A text needs no quotes.
+    // A string needs no quotes.
     return text;
   }
 }

@@ -88,7 +88,7 @@ export class AdminClient {
     return this.#request('Metadata', broker, [...topics], false, withPermissions);
   }
 
-  /** A topic that exists is no rejection. With `validateOnly`, nothing is created. */
+  /** An existing topic does not count as rejected. With `validateOnly`, nothing is created. */
   async createTopics(
     shapes: readonly TopicShape[],
     { brokers, controllerId }: ClusterMetadata,

@@ -12,7 +12,7 @@ import {
   writeUtf8Array,
 } from '../protocol/binary-array.js';
 
-/** How a column travels to Postgres. `hex` and `utf8` are texts here and `bytea` there. */
+/** How a column travels to Postgres. `hex` and `utf8` are strings here and `bytea` there. */
 export const arrayWriters = {
   int2: writeInt2Array,
   int4: writeInt4Array,

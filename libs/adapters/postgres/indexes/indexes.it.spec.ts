@@ -268,7 +268,7 @@ test('a database that is restored from a dump has its indexes, and maintains the
   }
 });
 
-test('with 100 000 entities, a page reads at most 160 pages of Postgres, and writes of other fields change no entry', async () => {
+test('with 100,000 entities, a page reads at most 160 pages of Postgres, and writes of other fields change no entry', async () => {
   const log = await open();
   const count = 100_000;
   await build(log, byBoard);

@@ -54,7 +54,7 @@ describe('binary arrays', () => {
     expect(decode(int8Array(values))).toEqual({ oid: 20, nulls: false, cells: expected });
   });
 
-  test('hold texts in UTF-8', () => {
+  test('hold strings in UTF-8', () => {
     const values = ['', 'plain', 'ä€😀', 'x'.repeat(10_000)];
     const cells = values.map((value) => Buffer.from(value).toString('hex'));
     expect(decode(textArray(values))).toEqual({ oid: 25, nulls: false, cells });

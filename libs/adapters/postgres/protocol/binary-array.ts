@@ -31,7 +31,7 @@ export const writeInt8Array = arrayOf<number>(oid.int8, (to, value) => {
 
 export const writeTextArray = arrayOf<string>(oid.text, writeText);
 
-/** Writes texts as `bytea[]` in UTF-8. */
+/** Writes strings as `bytea[]` in UTF-8. */
 export const writeUtf8Array = arrayOf<string>(oid.bytea, writeText);
 
 export const writeByteaArray = arrayOf<Uint8Array>(oid.bytea, (to, value) => {
@@ -39,7 +39,7 @@ export const writeByteaArray = arrayOf<Uint8Array>(oid.bytea, (to, value) => {
   to.bytes(value);
 });
 
-/** Writes hexadecimal texts, such as hashes, as `bytea[]`. */
+/** Writes hexadecimal strings, such as hashes, as `bytea[]`. */
 export const writeHexArray = arrayOf<string>(oid.bytea, (to, value) => {
   to.int32(value.length / 2);
   to.text(value, 'hex');

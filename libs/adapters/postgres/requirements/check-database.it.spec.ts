@@ -49,7 +49,7 @@ test('a start names all problems of a database with their remedies, and creates 
   expect((await database.sql.query(`select from pg_namespace where nspname = 'atoll'`)).rowCount).toBe(0);
 });
 
-test('a database that cannot store all texts is rejected', async () => {
+test('a database that cannot store all strings is rejected', async () => {
   const name = `${database.name}_latin`;
   await database.sql.query(
     `create database ${name} encoding 'LATIN1' locale_provider libc locale 'C' template template0`,

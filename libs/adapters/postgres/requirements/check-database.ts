@@ -187,7 +187,7 @@ function* serverProblems(facts: Facts): Iterable<DatabaseProblem> {
   // SQL_ASCII converts nothing. With any other encoding, a character that it does not have would fail a commit.
   if (facts.encoding !== 'UTF8' && facts.encoding !== 'SQL_ASCII')
     yield error(
-      `the database has the encoding ${facts.encoding}, which cannot store all texts`,
+      `the database has the encoding ${facts.encoding}, which cannot store all strings`,
       `create it with "create database NAME owner ROLE encoding 'UTF8' locale 'C' template template0"`,
     );
   if (facts.is_standby)

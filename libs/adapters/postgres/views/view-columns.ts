@@ -41,7 +41,7 @@ const policyColumns: Readonly<Record<string, ColumnType>> = {
 };
 
 /**
- * The SQL expression of a field's column. Its type follows from the schema: rows can be filtered, grouped, sorted and
+ * The SQL expression of a field's column. Its type follows from the value schema: rows can be filtered, grouped, sorted and
  * summed without casts.
  *
  * A value of another type, written under an earlier schema version, is null. It must not fail the query.

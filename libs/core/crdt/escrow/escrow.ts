@@ -28,7 +28,7 @@ export interface CounterBounds {
 
 /**
  * What the events of one actor, and transfers to it, have added and taken, without the initial escrow of the counter. Escrow
- * belongs to a region: a database that replaces another one uses the escrow of its predecessors. So one account can be below 0.
+ * belongs to a region: a database that replaces another database uses the escrow of its predecessors. So one account can be below 0.
  */
 interface Account {
   readonly spend: ExactSum;

@@ -98,7 +98,7 @@ describe('text', () => {
       .thenConflicts();
   });
 
-  it('keeps what one region wrote first after a delete that had seen only the text of another one', () => {
+  it('keeps what one region wrote first after a delete that had seen only the text of another region', () => {
     scenario(text())
       .write('eu', splice(0, 0, 'kept'))
       .write('us', splice(0, 0, 'gone'))

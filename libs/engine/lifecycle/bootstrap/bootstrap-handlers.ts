@@ -47,7 +47,7 @@ export function bootstrapHandlers(context: RegionContext, { lifecycle, proofs }:
       if (result === undefined) throw new OperatingError('not_found', 'the snapshot has ended');
       return result;
     } catch (error) {
-      // The operator looks at the region that bootstraps, so that needs the cause.
+      // The operator looks at the region that bootstraps, so that region needs the cause.
       throw isStorageError(error) ? new OperatingError('unavailable', error.message) : error;
     }
   }

@@ -145,7 +145,7 @@ export class DatabaseBootstrap {
       if (!isTransient(error)) throw error;
       const code = error instanceof OperatingError ? error.code : undefined;
       if (code === 'not_found') {
-        telemetry.log('warn', 'the snapshot has ended, so the bootstrap takes another one', {
+        telemetry.log('warn', 'the snapshot has ended, so the bootstrap takes another snapshot', {
           source: region,
         });
         return { progress: afterSnapshotEnded(progress) };
@@ -227,7 +227,7 @@ export class DatabaseBootstrap {
 
   /**
    * A region that has joined, if there is one. Otherwise the one that has compacted most: after a restore of all other regions, they
-   * join only together with this one. Each call tries another one.
+   * join only together with this region. Each call tries another region.
    *
    * @throws OperatingError unavailable
    */

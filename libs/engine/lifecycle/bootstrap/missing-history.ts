@@ -12,7 +12,7 @@ export interface MissingHistory {
 }
 
 /**
- * Compares a database with what the responding regions have compacted. `undefined`: it has all of that.
+ * Compares a database with what the responding regions have compacted. `undefined`: it is missing none of those events.
  *
  * Only stable events are compacted. So a region that has joined stores all of them that it has not compacted itself.
  *
@@ -44,5 +44,5 @@ export async function findMissingHistory(
 
 /** Why a database cannot be used, and what to do, without the last period. */
 export function describeGone({ dot, compactedIn }: NonNullable<MissingHistory['gone']>): string {
-  return `its database is too old: it is missing events up to ${dot}, and ${compactedIn.join(', ')} ${compactedIn.length === 1 ? 'has' : 'have'} compacted some of them. Start the region with an empty database, which is then bootstrapped from another region, or with a newer backup. Keep this one: its view atoll.event_view has the events that only it has`;
+  return `its database is too old: it is missing events up to ${dot}, and ${compactedIn.join(', ')} ${compactedIn.length === 1 ? 'has' : 'have'} compacted some of them. Start the region with an empty database, which is then bootstrapped from another region, or with a newer backup. Keep this database: its view atoll.event_view has the events that only it has`;
 }
