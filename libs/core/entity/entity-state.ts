@@ -197,7 +197,7 @@ function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[
  * Version of what `encodeEntity` returns. Increase it when earlier states can no longer be decoded: a process then does not
  * start with a database that has them.
  */
-export const storedFormat = 3;
+export const storedFormat = 4;
 
 /** Decodes a state that this region encoded itself. Malformed data throws an `InvariantViolation`. */
 export function decodeEntity(type: EntityType, json: Json): EntityState {

@@ -33,7 +33,7 @@ test('the stored form of states changes only together with its version', () => {
   addStates(type, operationsOnFewFields.chain(historiesOf));
   addStates({ ...type, fields: new Map([['text', { policy: text() }]]) }, historiesOf(typing));
   expect({ storedFormat, hash: hash.digest('hex').slice(0, 16) }).toEqual({
-    storedFormat: 3,
-    hash: '2e596a7e890180bb',
+    storedFormat: 4,
+    hash: '8d3cd4766f88b109',
   });
 });

@@ -105,7 +105,7 @@ describe('erased events', () => {
   });
 
   it('are all gone when the audit entry reports completion, also one that arrived a watermark later', async () => {
-    const { world, entity, send, write } = await start('person');
+    const { world, entity, send, write } = await start('customer');
     await write('us', 'Ada');
     // The watermarks stop at the first one that is not stable. It must be one that includes the erasure.
     await world.clock.advance(2_000);
