@@ -19,6 +19,12 @@ const shared = {
 };
 
 const never = ['**/node_modules/**', '**/dist/**', 'test/conventions/planted/**'];
+/** Integration tests that run alone: they start many processes, or no request may time out while a region fails. */
+const needsBothCores = [
+  'test/integration/{drill,drills,four-processes,load-balancer,region-faults}.*.spec.ts',
+];
+/** The tests of the API often wait for timers, so two workers leave a third of two cores idle. */
+const unitWorkers = 3;
 const seconds = (count: number): number => count * 1000;
 
 interface ProjectOptions {
@@ -83,22 +89,26 @@ export default defineConfig({
         include: ['{libs,apps}/**/*.spec.ts', 'test/{api,bench,histories,transcripts}/**/*.spec.ts'],
         exclude: ['**/*.{property,it}.spec.ts'],
         timeoutMillis: seconds(90),
+        workers: unitWorkers,
         reuseWorkers: true,
       }),
       project('properties', {
         include: ['libs/**/*.property.spec.ts'],
         timeoutMillis: seconds(600),
+        workers: unitWorkers,
         reuseWorkers: true,
       }),
       // These files measure the heap. V8 must not free old code meanwhile, and no compilation in the background may keep objects.
       project('memory', {
         include: ['test/memory/**/*.spec.ts'],
         timeoutMillis: seconds(120),
+        workers: unitWorkers,
         nodeOptions: ['--no-flush-bytecode', '--no-concurrent-recompilation'],
       }),
       project('conventions', {
         include: ['test/{conventions,docs}/**/*.spec.ts'],
         timeoutMillis: seconds(300),
+        workers: unitWorkers,
       }),
       project('simulation', {
         include: ['test/{simulation,model}/**/*.spec.ts'],
@@ -111,9 +121,17 @@ export default defineConfig({
         workers: 4,
         globalSetup: './test/integration/global-setup.ts',
       }),
-      // These files stop servers and cut links that all of them share.
+      // These files mostly wait for processes. Each worker has its own stack, whose servers it may stop.
       project('integration', {
         include: ['test/integration/**/*.spec.ts'],
+        exclude: needsBothCores,
+        timeoutMillis: seconds(120),
+        globalSetup: './test/integration/global-setup.ts',
+        // The full size limits durations.
+        workers: process.env.ATOLL_SCENARIOS === 'full' ? 1 : 2,
+      }),
+      project('serial', {
+        include: needsBothCores,
         timeoutMillis: seconds(120),
         workers: 1,
         globalSetup: './test/integration/global-setup.ts',

@@ -2,9 +2,10 @@ import { spawn } from 'node:child_process';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
+import { sharedStack } from './shared-stack.js';
 
 interface BenchReport {
   readonly machine: { readonly cores: number; readonly system: string };
@@ -35,7 +36,7 @@ let stack: string;
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'atoll-bench-'));
   stack = join(directory, 'stack.json');
-  await writeFile(stack, JSON.stringify(inject('devStack')));
+  await writeFile(stack, JSON.stringify(sharedStack()));
 });
 afterAll(() => rm(directory, { recursive: true, force: true }));
 

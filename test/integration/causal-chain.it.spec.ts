@@ -1,8 +1,8 @@
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { sendRequest } from '../api/http-client.js';
-import type {} from './global-setup.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 import { until } from './until.js';
 
 const eventsCount = 600;
@@ -11,7 +11,7 @@ const transactionsMax = 60;
 
 let suite: FaultHarness;
 beforeAll(async () => {
-  suite = await openFaultHarness(inject('devStack'), {
+  suite = await openFaultHarness(sharedStack(), {
     regions: ['us', 'eu'],
     schema: compiledModule('api/schema.js'),
   });

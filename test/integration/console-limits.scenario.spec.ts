@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import type { Page } from 'playwright-core';
-import { afterAll, beforeAll, beforeEach, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import type { BatchChange, FieldOperation } from '@atoll/api/types.js';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { AtollError } from '@atoll/client';
@@ -9,6 +9,7 @@ import { tourSchema } from '@atoll/demo/programs.js';
 import { sized } from '../scenario-size.js';
 import { ConsoleBrowser, violations } from './console-browser.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 
 const minute = 60_000;
 const conflictCount = sized({ short: 3_000, full: 100_000 });
@@ -24,7 +25,7 @@ const browser = new ConsoleBrowser();
 let page: Page;
 
 beforeAll(async () => {
-  atoll = await openFaultHarness(inject('devStack'), {
+  atoll = await openFaultHarness(sharedStack(), {
     regions: ['us', 'eu', 'ap'],
     schema: tourSchema,
   });

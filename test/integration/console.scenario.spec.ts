@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import type { Page } from 'playwright-core';
-import { afterAll, beforeAll, beforeEach, describe, expect, inject, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
@@ -19,6 +19,7 @@ import { repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
 import { ConsoleBrowser, notReachedByTab, tooWide, violations } from './console-browser.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 
 const names = ['us', 'eu', 'ap'];
 const buildMillisMax = 300_000;
@@ -29,7 +30,7 @@ let links: StackLinks;
 let server: ConsoleServer;
 const browser = new ConsoleBrowser();
 beforeAll(async () => {
-  regions = await openFaultHarness(inject('devStack'), { regions: names, schema: tourSchema });
+  regions = await openFaultHarness(sharedStack(), { regions: names, schema: tourSchema });
   links = new StackLinks(regions.stack, {
     // Longer than a busy browser takes from one screen to the next.
     leaseMillis: 2_000,

@@ -5,7 +5,7 @@ import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { beforeAll, describe, expect, inject, test, vi, type TestContext } from 'vitest';
+import { beforeAll, describe, expect, test, vi, type TestContext } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { buildCli } from '@atoll/cli/cli.js';
@@ -13,8 +13,8 @@ import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
 import { requiredProgram } from '../required-program.js';
-import type {} from './global-setup.js';
 import { OwnDatabase } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 
 const buildMillisMax = 300_000;
 const patience = { timeout: 100_000, interval: 100 };
@@ -52,7 +52,7 @@ class Deployment {
 
   /** Runs `atoll init`, and does the steps that it prints. All regions share a host, so each gets ports of its own. */
   async init(option: '--regions' | '--add', regions: readonly string[]): Promise<void> {
-    const stack = inject('devStack');
+    const stack = sharedStack();
     const brokersOf = (region: string) => stack.regions.find((one) => one.region === region)?.kafkaBrokers;
     const kafka = regions.map((region) => `${region}=${brokersOf(region)?.join()}`);
     const hosts = regions.map((region) => `${region}=127.0.0.1`);

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { buildCli } from '@atoll/cli/cli.js';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import type { CheckResult } from '@atoll/region/checks/check-deployment.js';
@@ -12,8 +12,8 @@ import { CertificateAuthority } from '../api/certificate-authority.js';
 import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
 import { compiledModule } from '../paths.js';
-import type {} from './global-setup.js';
 import { execute, OwnDatabase } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 
 const buildMillisMax = 300_000;
 const regions = ['us', 'eu'] as const;
@@ -28,7 +28,7 @@ const running: RunningRegion[] = [];
 beforeAll(async () => {
   await build();
   folder = await mkdtemp(join(tmpdir(), 'atoll-doctor-'));
-  const stack = inject('devStack');
+  const stack = sharedStack();
   const [authority, keys] = [await CertificateAuthority.create(), createRegionKeys(regions)];
   const grpc = { us: `127.0.0.1:${await freePort()}`, eu: `127.0.0.1:${await freePort()}` };
   const brokersOf = (region: Name) => stack.regions.find((one) => one.region === region)?.kafkaBrokers;

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { awaitConvergence } from '@atoll/client/admin';
 import { documentFileDefault } from '@atoll/demo/tour/tour-files.js';
 import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
@@ -8,12 +8,13 @@ import { replayDocument } from '@atoll/checkers/workload/document-replay.js';
 import { createWorkload } from '@atoll/checkers/workload/workload.js';
 import { sized } from '../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 
 const minute = 60_000;
 
 let regions: FaultHarness;
 beforeAll(async () => {
-  regions = await openFaultHarness(inject('devStack'), { regions: ['us', 'eu', 'ap'] });
+  regions = await openFaultHarness(sharedStack(), { regions: ['us', 'eu', 'ap'] });
 }, 3 * minute);
 afterAll(() => regions?.close());
 

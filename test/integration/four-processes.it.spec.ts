@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Routes } from '@atoll/api/types.js';
 import { connectAtoll, newMutationId, type AtollClient } from '@atoll/client';
 import { contextOf } from '@atoll/client/internal';
@@ -9,6 +9,7 @@ import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { execute } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 import type schema from './strong/schema.js';
 import { until } from './until.js';
 
@@ -21,7 +22,7 @@ let harness: FaultHarness;
 let loadBalancer: LoadBalancer;
 let atoll: AtollClient<typeof schema>;
 beforeAll(async () => {
-  harness = await openFaultHarness(inject('devStack'), {
+  harness = await openFaultHarness(sharedStack(), {
     regions: ['us'],
     processes: { us: places.length },
     schema: compiledModule('integration/strong/schema.js'),

@@ -1,19 +1,22 @@
 import type { TestProject } from 'vitest/node';
-import { startStack, type StackDescriptor } from '@atoll/devstack/stack.js';
-
-declare module 'vitest' {
-  export interface ProvidedContext {
-    /** The shared development stack: the regions us, eu and ap, links without delay. */
-    readonly devStack: StackDescriptor;
-  }
-}
+import { startStack } from '@atoll/devstack/stack.js';
+import type {} from './shared-stack.js';
 
 /** Tests kill Postgres, but not the machine: the cache of the file system keeps each commit. */
 const postgresSettings = { fsync: 'off' };
 
-/** Starts the shared stack once per vitest project. Returns a function that stops it. */
-export default async function setup(project: TestProject): Promise<() => Promise<void>> {
-  const stack = await startStack({ portBase: 0, latency: 'none', handleSignals: true, postgresSettings });
-  project.provide('devStack', stack.descriptor);
-  return () => stack.stop();
+/** The regions of an integration test use the ports and links of their stack, so each worker needs a stack. */
+function countStacks({ name, config, vitest }: TestProject): number {
+  return name === 'integration' ? Math.min(config.maxWorkers, vitest.state.getPaths().length) : 1;
+}
+
+/** Starts the shared stacks once per vitest project. Returns a function that stops them. */
+export default async function setup(project: TestProject): Promise<() => Promise<unknown>> {
+  const start = () => startStack({ portBase: 0, latency: 'none', handleSignals: true, postgresSettings });
+  const stacks = await Promise.all(Array.from({ length: countStacks(project) }, start));
+  project.provide(
+    'devStacks',
+    stacks.map(({ descriptor }) => descriptor),
+  );
+  return () => Promise.all(stacks.map((stack) => stack.stop()));
 }

@@ -1,13 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import pg from 'pg';
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
-import type {} from './global-setup.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { execute } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 import { until } from './until.js';
 
 const plain = compiledModule('integration/releases/cards.js');
@@ -20,7 +20,7 @@ const lockedCard = 300;
 
 let harness: FaultHarness;
 beforeAll(async () => {
-  harness = await openFaultHarness(inject('devStack'), {
+  harness = await openFaultHarness(sharedStack(), {
     regions: ['us'],
     processes: { us: 2 },
     schema: plain,

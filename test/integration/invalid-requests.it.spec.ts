@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, inject, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import { awaitConvergence } from '@atoll/client/admin';
 import { invalidRequests } from '../api/invalid-requests.js';
@@ -7,6 +7,7 @@ import { sendRequest, stateOf } from '../api/http-client.js';
 import { asGrpcRequest } from '../api/as-grpc-request.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 
 const types = ['cart', 'record'];
 
@@ -26,7 +27,7 @@ const stateEverywhere = async (): Promise<readonly string[]> => [
 ];
 
 beforeAll(async () => {
-  regions = await openFaultHarness(inject('devStack'), {
+  regions = await openFaultHarness(sharedStack(), {
     regions: ['us', 'eu'],
     schema: compiledModule('api/schema.js'),
   });

@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { CompressionTypes, Kafka, logLevel, Partitioners, type Admin } from 'kafkajs';
 import '@atoll/adapters/kafka/kafkajs/patch-idle-timer.js';
-import { inject } from 'vitest';
 import { TransportUnavailable, type OutgoingRecord, type Transport } from '@atoll/engine/ports/transport.js';
 import { isSuspended } from '@atoll/devstack/processes/processes.js';
 import { attachStack, type DevStack } from '@atoll/devstack/stack.js';
@@ -10,7 +9,7 @@ import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
 import { limits, type KafkaDriverName, type KafkaSettings } from '@atoll/adapters/kafka/settings.js';
 import type { TransportHarness } from '../contracts/transport.contract.js';
 import { Receiver, subscribeTo, Writer } from '../contracts/transport-harness.js';
-import type {} from './global-setup.js';
+import { sharedStack } from './shared-stack.js';
 import { until } from './until.js';
 
 export const driverNames = ['kafkajs', 'platformatic'] as const;
@@ -46,7 +45,7 @@ export class HarnessBroker {
   private readonly stack: DevStack;
 
   constructor(private readonly region: string) {
-    this.stack = attachStack(inject('devStack'));
+    this.stack = attachStack(sharedStack());
   }
 
   kill(): Promise<void> {

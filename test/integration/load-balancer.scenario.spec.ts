@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { startLoadBalancer } from '@atoll/devstack/regions/load-balancer.js';
 import { startRegionProcess } from '@atoll/devstack/regions/region-process.js';
@@ -9,6 +9,7 @@ import { startNginx } from '../api/nginx.js';
 import { requiredProgram } from '../required-program.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { startPgBouncer } from './pg-bouncer.js';
+import { sharedStack } from './shared-stack.js';
 import { until } from './until.js';
 
 const places = [0, 1, 2];
@@ -19,7 +20,7 @@ const graceMillis = 30_000;
 
 let harness: FaultHarness;
 beforeAll(async () => {
-  harness = await openFaultHarness(inject('devStack'), {
+  harness = await openFaultHarness(sharedStack(), {
     regions: ['us', 'eu'],
     processes: { eu: places.length },
     environment: { ATOLL_STOP_DELAY_SECONDS: '2' },

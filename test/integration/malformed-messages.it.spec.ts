@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import { newMutationId } from '@atoll/client';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
@@ -9,6 +9,7 @@ import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 
 /* eu has a valid key and sends what no release sends. `close` fails if a process has crashed. */
 
@@ -21,7 +22,7 @@ const types = new Map([
 let regions: FaultHarness;
 
 beforeAll(async () => {
-  regions = await openFaultHarness(inject('devStack'), {
+  regions = await openFaultHarness(sharedStack(), {
     regions: names,
     schema: compiledModule('integration/strong/schema.js'),
   });

@@ -1,4 +1,4 @@
-import { expect, inject, it, vi, type TestContext } from 'vitest';
+import { expect, it, vi, type TestContext } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { buildCli } from '@atoll/cli/cli.js';
 import { newMutationId, type RequestRejected } from '@atoll/client';
@@ -21,6 +21,7 @@ import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness, type FaultHarnessOptions } from './faults/fault-harness.js';
 import { clusterOf } from './faults/topic-tools.js';
 import { execute, OwnDatabase } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 import { startSideStack, deployments } from './side-stack.js';
 import { until } from './until.js';
 
@@ -227,7 +228,7 @@ it.concurrent(
     const regions = ['us', 'eu', 'ap'];
     const { suite, atoll, at, addView, views, hasStopped, loseDatabase } = await startRegions(
       context,
-      inject('devStack'),
+      sharedStack(),
       regions,
     );
     const join = async (region: string): Promise<void> => {
@@ -338,7 +339,7 @@ it(
   'a restored region waits without evidence; if its Kafka is restored too, the fork is reported, and the runbook ends it',
   async (context) => {
     const regions = ['us', 'eu', 'ap'];
-    const stack = inject('devStack');
+    const stack = sharedStack();
     const databases: OwnDatabase[] = [];
     // Runs after the regions have stopped.
     context.onTestFinished(async () => void (await Promise.all(databases.map((one) => one.drop()))));

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { expect, inject, it, type TestContext } from 'vitest';
+import { expect, it, type TestContext } from 'vitest';
 import { newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import { joinRegion, readTopology } from '@atoll/client/admin';
 import { Load } from '../histories/load.js';
@@ -10,6 +10,7 @@ import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { addNoteClients, expectConsistentNotes } from './note-clients.js';
 import { execute, OwnDatabase } from './own-database.js';
 import { compactEventsOf } from './retention/pass-days.js';
+import { sharedStack } from './shared-stack.js';
 import { startSideStack, deployments } from './side-stack.js';
 import { until } from './until.js';
 
@@ -204,7 +205,7 @@ it(
     const [first, lost, added] = deployments[0];
     const configured = [first, lost];
     const processes = Object.fromEntries(regions.map((region) => [region, sized({ short: 1, full: 2 })]));
-    const backup = await OwnDatabase.create(inject('devStack'), lost);
+    const backup = await OwnDatabase.create(sharedStack(), lost);
     context.onTestFinished(() => backup.drop());
     const deployment = await startUnderLoad(context, {
       regions,

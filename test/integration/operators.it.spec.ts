@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, describe, expect, inject, it, vi, type TestContext } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi, type TestContext } from 'vitest';
 import { parse } from 'yaml';
 import type { BatchChange, FieldOperation } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
@@ -16,6 +16,7 @@ import { compiledModule } from '../paths.js';
 import { requiredProgram } from '../required-program.js';
 import { expectFiring, Prometheus } from './prometheus.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 import { until } from './until.js';
 
 const names = ['us', 'eu', 'ap'] as const;
@@ -32,7 +33,7 @@ let urls: Readonly<Record<string, string>>;
 let clients: Readonly<Record<(typeof names)[number], RegionClient>>;
 
 beforeAll(async () => {
-  regions = await openFaultHarness(inject('devStack'), {
+  regions = await openFaultHarness(sharedStack(), {
     regions: names,
     schema: compiledModule('integration/operators-schema.js'),
     environment: {

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import {
   awaitConvergence,
@@ -15,10 +15,10 @@ import {
 } from '@atoll/client/admin';
 import { tourSchema } from '@atoll/demo/programs.js';
 import { repositoryRoot } from '../paths.js';
-import type {} from './global-setup.js';
 import { clusterOf } from './faults/topic-tools.js';
 import { execute } from './own-database.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 
 const regions = ['us', 'eu', 'ap'];
 const patient = { timeout: 60_000 };
@@ -26,7 +26,7 @@ let suite: FaultHarness;
 
 // us has the default Kafka driver.
 beforeAll(async () => {
-  suite = await openFaultHarness(inject('devStack'), {
+  suite = await openFaultHarness(sharedStack(), {
     regions,
     later: regions,
     schema: tourSchema,

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
-import { beforeAll, describe, expect, inject, test, vi } from 'vitest';
+import { beforeAll, describe, expect, test, vi } from 'vitest';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import { CertificateAuthority } from '../api/certificate-authority.js';
 import { sendRequest } from '../api/http-client.js';
@@ -13,6 +13,7 @@ import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
 import { OwnDatabase } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 
 const program = join(repositoryRoot, 'apps', 'region', 'dist', 'bundle', 'main.js');
 const cli = join(repositoryRoot, 'bin', 'atoll.js');
@@ -42,7 +43,7 @@ type Start = (more?: Readonly<Record<string, string>>) => Started;
 const it = test.extend<{ readonly grpcAddress: string; readonly start: Start }>({
   grpcAddress: async ({}, use) => use(`127.0.0.1:${await freePort()}`),
   async start({ grpcAddress }, use) {
-    const stack = inject('devStack');
+    const stack = sharedStack();
     const database = await OwnDatabase.create(stack, 'us');
     const good = {
       ATOLL_STOP_DELAY_SECONDS: '0',

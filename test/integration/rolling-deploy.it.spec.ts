@@ -1,11 +1,11 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
-import type {} from './global-setup.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { execute } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 import { until } from './until.js';
 
 const regions = ['us', 'eu', 'ap'] as const;
@@ -17,7 +17,7 @@ let suite: FaultHarness;
 let writers: Writers;
 
 beforeAll(async () => {
-  suite = await openFaultHarness(inject('devStack'), { regions, schema: release('first') });
+  suite = await openFaultHarness(sharedStack(), { regions, schema: release('first') });
   writers = new Writers();
 }, 120_000);
 afterAll(async () => {

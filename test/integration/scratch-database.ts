@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import pg from 'pg';
-import { inject } from 'vitest';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
-import type {} from './global-setup.js';
 import { OwnDatabase } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 
 /** A role that may log in, and has no other privileges. */
 export interface TestRole {
@@ -27,7 +26,7 @@ export class ScratchDatabase {
   }
 
   static async create(): Promise<ScratchDatabase> {
-    const stack = inject('devStack');
+    const stack = sharedStack();
     const created = new ScratchDatabase(await OwnDatabase.create(stack, stack.regions[0]?.region ?? ''));
     await created.superuser.connect();
     // No process of a region runs with this database, so its SQL views would reject readers.

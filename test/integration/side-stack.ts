@@ -1,6 +1,6 @@
-import { inject, type TestContext } from 'vitest';
+import { type TestContext } from 'vitest';
 import { startStack, type ExternalServers, type StackDescriptor } from '@atoll/devstack/stack.js';
-import type {} from './global-setup.js';
+import { sharedStack } from './shared-stack.js';
 
 /** Names for two deployments that run at the same time. Kafka topics are named after regions, so the deployments share none. */
 export const deployments = [
@@ -19,7 +19,7 @@ export async function startSideStack(
   regions: readonly string[],
   ownPostgres?: string,
 ): Promise<StackDescriptor> {
-  const shared = inject('devStack').regions;
+  const shared = sharedStack().regions;
   const serversOf = (region: string, index: number): ExternalServers => {
     const { postgresUrl, kafkaBrokers } = shared[index] ?? {};
     return region === ownPostgres ? { kafkaBrokers } : { postgresUrl, kafkaBrokers };

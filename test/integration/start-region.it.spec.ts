@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import pg from 'pg';
-import { afterAll, beforeAll, expect, inject, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import { readSettings } from '@atoll/region/config/read-settings.js';
 import type { Settings } from '@atoll/region/config/settings.js';
@@ -10,6 +10,7 @@ import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
 import { compiledModule } from '../paths.js';
 import { OwnDatabase } from './own-database.js';
+import { sharedStack } from './shared-stack.js';
 
 const buildMillisMax = 300_000;
 
@@ -20,7 +21,7 @@ const errors: string[] = [];
 
 beforeAll(async () => {
   await build();
-  const stack = inject('devStack');
+  const stack = sharedStack();
   database = await OwnDatabase.create(stack, 'us');
   sql = new pg.Client(database.url);
   await sql.connect();

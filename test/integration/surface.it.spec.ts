@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import pg from 'pg';
-import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { openFeed } from '../api/feed-client.js';
@@ -9,6 +9,7 @@ import { sendRequest } from '../api/http-client.js';
 import { flood } from './flood.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
+import { sharedStack } from './shared-stack.js';
 import { until } from './until.js';
 
 let regions: FaultHarness;
@@ -18,7 +19,7 @@ let grpcUs: GrpcTestClient;
 let grpcEu: GrpcTestClient;
 
 beforeAll(async () => {
-  regions = await openFaultHarness(inject('devStack'), {
+  regions = await openFaultHarness(sharedStack(), {
     regions: ['us', 'eu'],
     schema: compiledModule('api/schema.js'),
   });

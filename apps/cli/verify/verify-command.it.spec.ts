@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, inject, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { connectAtoll, type AtollClient } from '@atoll/client';
@@ -13,6 +13,7 @@ import {
 import { counter, custom, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
+import { sharedStack } from '@atoll/test/integration/shared-stack.js';
 import { buildCli } from '../cli.js';
 import { exitCodes } from '../terminal/exit.js';
 
@@ -65,7 +66,7 @@ async function listen(region: Region): Promise<void> {
 }
 
 beforeAll(async () => {
-  const stack = inject('devStack');
+  const stack = sharedStack();
   for (const region of names) databases[region] = await OwnDatabase.create(stack, stack.regions[0]!.region);
   servers = await MemoryApiServers.onPostgres({ us: schema, eu: schema, ap: schema }, async (options) => {
     const log = await openPostgresEventLog({ ...options, url: databases[options.region as Region].url });

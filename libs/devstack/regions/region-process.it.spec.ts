@@ -1,11 +1,11 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, expect, inject, it } from 'vitest';
-import type {} from '@atoll/test/integration/global-setup.js';
+import { afterAll, expect, it } from 'vitest';
 import { attachStack } from '../stack.js';
 import { createRegionKeys } from './region-keys.js';
 import { startRegionProcess } from './region-process.js';
+import { sharedStack } from '@atoll/test/integration/shared-stack.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'atoll-region-process-'));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -17,7 +17,7 @@ it.each([
 ])('reports whether a process that %s has failed', async (name, end, failure) => {
   const program = join(folder, `${name}.js`);
   writeFileSync(program, `console.error('the last line'); ${end};`);
-  const stack = attachStack(inject('devStack'));
+  const stack = attachStack(sharedStack());
   const started = await startRegionProcess({
     stack,
     region: 'us',

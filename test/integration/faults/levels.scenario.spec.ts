@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { incompleteWrite, newMutationId, RequestRejected } from '@atoll/client';
 import {
   handOver,
@@ -14,6 +14,7 @@ import { cutBetween, healAll } from '@atoll/devstack/links.js';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
+import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 import { measureLateness } from './lateness.js';
 
@@ -33,7 +34,7 @@ const rounds = sized({ short: 3, full: 10 });
 let harness: FaultHarness;
 beforeAll(async () => {
   const schema = compiledModule('histories/schema.js');
-  harness = await openFaultHarness(inject('devStack'), {
+  harness = await openFaultHarness(sharedStack(), {
     regions,
     latency: 'global',
     processes: { us: 2 },

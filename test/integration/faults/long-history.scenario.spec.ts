@@ -1,9 +1,10 @@
 import pg from 'pg';
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { newMutationId } from '@atoll/client';
 import { awaitConvergence } from '@atoll/client/admin';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
+import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 
@@ -23,7 +24,7 @@ const operations = [{ field: 'count', op: 'increment', by: 1 }];
 let harness: FaultHarness;
 beforeAll(async () => {
   const schema = compiledModule('histories/schema.js');
-  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'none', schema });
+  harness = await openFaultHarness(sharedStack(), { regions, latency: 'none', schema });
 }, 2 * minute);
 afterAll(() => harness?.close(), minute);
 

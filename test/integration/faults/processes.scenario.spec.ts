@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { newMutationId } from '@atoll/client';
 import { readTopology } from '@atoll/client/admin';
 import { retryRead } from '@atoll/client/internal';
@@ -6,6 +6,7 @@ import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import type { Load } from '../../histories/load.js';
 import { seeded } from '../../histories/seeded.js';
 import { sized } from '../../scenario-size.js';
+import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 import { expectEachWriteOnce, startRetailLoad } from './retail-clients.js';
@@ -28,7 +29,7 @@ const log = (text: string): void =>
 
 let harness: FaultHarness;
 beforeAll(async () => {
-  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'global', processes: { us: 2 } });
+  harness = await openFaultHarness(sharedStack(), { regions, latency: 'global', processes: { us: 2 } });
 }, 2 * minute);
 afterAll(() => harness?.close(), minute);
 

@@ -1,9 +1,10 @@
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { awaitConvergence, readLinks } from '@atoll/client/admin';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import { sized } from '../../scenario-size.js';
+import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 import { expectEachWriteOnce, startRetailLoad } from './retail-clients.js';
@@ -21,7 +22,7 @@ const commandsDuringPartition = sized({ short: 200, full: 2_000 });
 
 let harness: FaultHarness;
 beforeAll(async () => {
-  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'none' });
+  harness = await openFaultHarness(sharedStack(), { regions, latency: 'none' });
 }, 2 * minute);
 afterAll(() => harness?.close(), minute);
 

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { fieldModels } from '@atoll/checkers/consistency/field-model.js';
 import {
   checkCausalityByVersion,
@@ -14,6 +14,7 @@ import { withStaleRead } from '../../histories/stale-read.js';
 import { compiledModule } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
+import { sharedStack } from '../shared-stack.js';
 
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'];
@@ -77,7 +78,7 @@ let porcupine: Porcupine | undefined;
 
 beforeAll(async () => {
   porcupine = await buildPorcupine();
-  harness = await openFaultHarness(inject('devStack'), {
+  harness = await openFaultHarness(sharedStack(), {
     regions,
     latency: { default: normalDelay, links: {} },
     schema: compiledModule('histories/schema.js'),

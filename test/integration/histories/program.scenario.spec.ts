@@ -2,15 +2,16 @@ import { spawn } from 'node:child_process';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { loadHistory } from '@atoll/checkers/history/history-recorder.js';
 import { repositoryRoot } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
+import { sharedStack } from '../shared-stack.js';
 
 let directory: string;
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'atoll-histories-'));
-  await writeFile(join(directory, 'stack.json'), JSON.stringify(inject('devStack')));
+  await writeFile(join(directory, 'stack.json'), JSON.stringify(sharedStack()));
 });
 afterAll(() => rm(directory, { recursive: true, force: true }));
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Admin as QuotaAdmin } from '@platformatic/kafka';
 import type { Admin } from 'kafkajs';
-import { afterAll, beforeAll, describe, expect, inject, it, vi, type TestContext } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi, type TestContext } from 'vitest';
 import { checkKafka } from '@atoll/adapters/kafka/checks/check-kafka.js';
 import type { ClusterSecurity } from '@atoll/adapters/kafka/cluster.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
@@ -22,6 +22,7 @@ import { nameOf, Receiver } from '../../contracts/transport-harness.js';
 import { compiledModule, repositoryRoot } from '../../paths.js';
 import { driverNames } from '../kafka-harness.js';
 import { OwnDatabase } from '../own-database.js';
+import { sharedStack } from '../shared-stack.js';
 import {
   certificate,
   connectAdmin,
@@ -39,7 +40,7 @@ let broker: SecuredBroker;
 let otherCluster: string;
 
 beforeAll(async () => {
-  otherCluster = inject('devStack').regions[0]?.kafkaBrokers[0] ?? '';
+  otherCluster = sharedStack().regions[0]?.kafkaBrokers[0] ?? '';
   [broker] = await Promise.all([startSecuredBroker(otherCluster), build()]);
 }, 300_000);
 afterAll(() => broker.stop());
@@ -128,7 +129,7 @@ async function programs(
     regions.map(async (region) => [region, `127.0.0.1:${await freePort()}`] as const),
   );
   async function prepare(region: string, driver: string) {
-    const database = await OwnDatabase.create(inject('devStack'), 'us');
+    const database = await OwnDatabase.create(sharedStack(), 'us');
     onTestFinished(() => database.drop());
     const address = `127.0.0.1:${await freePort()}`;
     const http = `http://${address}`;

@@ -1,18 +1,9 @@
 import type { Browser, BrowserContext, Page } from 'playwright-core';
-import {
-  afterAll,
-  afterEach,
-  beforeAll,
-  beforeEach,
-  describe,
-  expect,
-  inject,
-  it,
-  onTestFinished,
-} from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { compiledModule } from '../../paths.js';
 import { launchChromium } from '../console-browser.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
+import { sharedStack } from '../shared-stack.js';
 import { bundleBrowserClient, Site } from './site.js';
 
 const names = ['us', 'eu'] as const;
@@ -29,7 +20,7 @@ let pageErrors: string[];
 
 beforeAll(async () => {
   const schema = compiledModule('integration/live/schema.js');
-  regions = await openFaultHarness(inject('devStack'), { regions: names, schema });
+  regions = await openFaultHarness(sharedStack(), { regions: names, schema });
   html = await bundleBrowserClient();
 }, buildMillisMax);
 afterAll(async () => {

@@ -1,5 +1,5 @@
 import { createPublicKey, randomBytes, verify } from 'node:crypto';
-import { expect, inject, it } from 'vitest';
+import { expect, it } from 'vitest';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { eraseEntity, readErasures } from '@atoll/client/admin';
@@ -7,8 +7,8 @@ import { topicOf } from '@atoll/engine/ports/transport.js';
 import { compiledModule } from '../../paths.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
 import { clusterOf, readTopic } from '../faults/topic-tools.js';
-import type {} from '../global-setup.js';
 import { execute } from '../own-database.js';
+import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 import { markersIn, markersInDatabase } from './find-marker.js';
 import { passDay, untilNone } from './pass-days.js';
@@ -70,7 +70,7 @@ async function deleteRecords(harness: FaultHarness, region: string): Promise<voi
 it(
   'an erased text is gone from reads at once, from the tables after 7 days, and from Kafka after its retention',
   async ({ onTestFinished }) => {
-    const harness = await openFaultHarness(inject('devStack'), {
+    const harness = await openFaultHarness(sharedStack(), {
       regions,
       schema: compiledModule('integration/retention/customers.js'),
       environment: { ATOLL_DEPLOYMENT: deployment },

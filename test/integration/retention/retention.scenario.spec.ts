@@ -1,4 +1,4 @@
-import { expect, inject, it, type TestContext } from 'vitest';
+import { expect, it, type TestContext } from 'vitest';
 import { connectAtoll } from '@atoll/client';
 import { readTopology } from '@atoll/client/admin';
 import { findStack } from '@atoll/devstack/control.js';
@@ -10,10 +10,10 @@ import replaceRegion from '../../../drills/replace-region.js';
 import volumeRestored from '../../../drills/volume-restored.js';
 import { build } from '../../build.js';
 import { compiledModule } from '../../paths.js';
-import { sized } from '../../scenario-size.js';
+import { sized, skipInShortSize } from '../../scenario-size.js';
 import { openFaultHarness } from '../faults/fault-harness.js';
-import type {} from '../global-setup.js';
 import { execute } from '../own-database.js';
+import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 import { compactEventsOf, endDay, passDay, untilNone } from './pass-days.js';
 import type shop from './shop.js';
@@ -26,7 +26,7 @@ const ids = Array.from({ length: 300 }, (_, index) => `${index}`);
 const tea = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } } as const;
 
 async function start({ onTestFinished }: TestContext, regions: readonly string[]) {
-  const harness = await openFaultHarness(inject('devStack'), { regions, schema });
+  const harness = await openFaultHarness(sharedStack(), { regions, schema });
   const clients = new Map(
     regions.map((nearest) => [
       nearest,
@@ -79,12 +79,12 @@ it(
   millisMax,
 );
 
-// The following tests take minutes. `new-region.scenario.spec.ts` bootstraps a database also in the short size.
-
-it.for(sized<readonly number[]>({ short: [], full: [10 * historyDays] }))(
-  'the tables stop growing under %i days of constant load, and a region that was away gets everything',
+it(
+  'the tables stop growing under constant load, and a region that was away gets everything',
   { timeout: millisMax },
-  async (days, context) => {
+  async (context) => {
+    // The first half must be longer than the history.
+    const days = sized({ short: 2 * (historyDays + 4), full: 10 * historyDays });
     const regions = ['us', 'eu', 'ap'];
     const { harness, databases, clientOf, addTea, untilEqual } = await start(context, regions);
     const sizes = [];
@@ -101,7 +101,8 @@ it.for(sized<readonly number[]>({ short: [], full: [10 * historyDays] }))(
       await untilNone(databases, `select from atoll.event where entity_type = 'cart' offset ${eventsMax}`);
       sizes.push(await measureTables(harness.databaseUrl('eu')));
     }
-    expect(grownTables(sizes)).toEqual([]);
+    // Postgres needs several rounds of the history until it reuses all free space.
+    expect(grownTables(sizes, sized({ short: ['rows'], full: ['rows', 'bytes'] }))).toEqual([]);
 
     await harness.shutDown('ap');
     const daysAway = historyDays + 1;
@@ -122,11 +123,13 @@ it.for(sized<readonly number[]>({ short: [], full: [10 * historyDays] }))(
   },
 );
 
-// The drill of a lost database kills the source of the bootstrap.
-it.for(sized({ short: [], full: [volumeRestored, replaceRegion, databaseLost] }))(
+// The drill of a lost database kills the source of the bootstrap. These drills take minutes, and
+// `new-region.scenario.spec.ts` bootstraps a database also in the short size.
+it.for([volumeRestored, replaceRegion, databaseLost])(
   'the drill $name passes after a compaction',
   { timeout: millisMax },
-  async ({ name, plan }) => {
+  async ({ name, plan }, context) => {
+    skipInShortSize(context);
     await build();
     const progress: string[] = [];
     await using atoll = await startAtoll<typeof shop>({

@@ -25,10 +25,13 @@ export async function measureTables(url: string): Promise<readonly TableSize[]> 
 const least = { rows: 1, bytes: 8 * 8_192 };
 
 /** The tables that are more than 10% larger on a day of the second half than on any day of the first one. */
-export function grownTables(days: readonly (readonly TableSize[])[]): readonly string[] {
+export function grownTables(
+  days: readonly (readonly TableSize[])[],
+  units: readonly ('rows' | 'bytes')[],
+): readonly string[] {
   const halves = [days.slice(0, days.length / 2), days.slice(days.length / 2)].map((half) => half.flat());
   return (days[0] ?? []).flatMap(({ name }) =>
-    (['rows', 'bytes'] as const).flatMap((unit) => {
+    units.flatMap((unit) => {
       const [first = 0, second = 0] = halves.map((half) =>
         Math.max(...half.filter((table) => table.name === name).map((table) => table[unit])),
       );

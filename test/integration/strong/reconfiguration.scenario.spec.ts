@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { checkLinearizability } from '@atoll/checkers/consistency/linearizability.js';
 import type { OperationLine } from '@atoll/checkers/history/history-line.js';
 import { newMutationId, RequestRejected } from '@atoll/client';
@@ -18,6 +18,7 @@ import { Load, readField, type Turn } from '../../histories/load.js';
 import { compiledModule, repositoryRoot } from '../../paths.js';
 import { sized } from '../../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from '../faults/fault-harness.js';
+import { sharedStack } from '../shared-stack.js';
 import { until } from '../until.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -35,7 +36,7 @@ const gapMillisMax = sized({ short: Infinity, full: 1_000 });
 let harness: FaultHarness;
 beforeAll(async () => {
   const schema = compiledModule('integration/strong/schema.js');
-  harness = await openFaultHarness(inject('devStack'), { regions, latency: 'none', schema });
+  harness = await openFaultHarness(sharedStack(), { regions, latency: 'none', schema });
 }, 120_000);
 afterAll(() => harness?.close(), 60_000);
 

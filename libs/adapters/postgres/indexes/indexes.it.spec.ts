@@ -1,5 +1,5 @@
 import pg from 'pg';
-import { afterAll, afterEach, beforeAll, describe, expect, inject, test, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
@@ -16,6 +16,7 @@ import {
 } from '@atoll/test/contracts/event-log/index-fixtures.js';
 import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import { sharedStack } from '@atoll/test/integration/shared-stack.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 import { viewedType } from '../views/type-views.js';
 
@@ -252,7 +253,7 @@ test('a database that is restored from a dump has its indexes, and maintains the
   await log.createTypeViews([viewedType(type)]);
   await insertCarts(2, `'board', 'a'`);
   await build(log, byBoard);
-  const copy = await OwnDatabase.create(inject('devStack'), inject('devStack').regions[0]?.region ?? '');
+  const copy = await OwnDatabase.create(sharedStack(), sharedStack().regions[0]?.region ?? '');
   try {
     await copy.copyFrom(database.url);
     await execute(copy.url, moveTo('b', 1));
