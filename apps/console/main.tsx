@@ -153,8 +153,8 @@ function NeedsRole({ name }: { readonly name: string }) {
     <main class="narrow">
       <h1>Regions</h1>
       <p class="lead">
-        This screen needs a token with the role observe or admin, and this token has the role {name}. Start the
-        console with another ATOLL_TOKEN. Entities and Conflicts work with this token.
+        This screen needs a token with the role observe or admin, and this token has the role {name}. Start
+        the console with another ATOLL_TOKEN. Entities and Conflicts work with this token.
       </p>
     </main>
   );

@@ -247,7 +247,9 @@ export const pointInTimeQuery = z
     before: text(256)
       .refine((dot) => parseDot(dot) !== undefined, 'It must be the `dot` of an event, such as eu~3k2:7:42.')
       .optional()
-      .meta({ description: 'The `dot` of an event of the entity: after the events that this event had seen' }),
+      .meta({
+        description: 'The `dot` of an event of the entity: after the events that this event had seen',
+      }),
   })
   .refine(({ at, before }) => (at === undefined) !== (before === undefined), {
     message: 'Give either at or before.',
@@ -310,12 +312,10 @@ export const changesQuery = z
       description:
         'Position of a notification, or the token of a barrier, from any region: the feed resumes after it. `beginning`: it starts at the first event. Without it, the feed starts now',
     }),
-    values: boolean
-      .optional()
-      .meta({
-        type: 'boolean',
-        description: 'With false, each notification has the value null. Default: true',
-      }),
+    values: boolean.optional().meta({
+      type: 'boolean',
+      description: 'With false, each notification has the value null. Default: true',
+    }),
   })
   .refine(({ type, id }) => id === undefined || type !== undefined, {
     message: 'id needs type.',

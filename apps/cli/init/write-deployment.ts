@@ -121,7 +121,9 @@ function planRun(folder: DeploymentFolder, request: InitRequest): Plan {
   const fresh = named.filter((region) => !folder.has(settingsOf(region)));
   const plan = { deployment, regions, fresh, complete: regions.filter((region) => !fresh.includes(region)) };
   if (earlier === undefined && plan.complete.length > 0)
-    throw rejection(`${path} is missing, although there are settings of ${plan.complete.join(', ')}: put it back`);
+    throw rejection(
+      `${path} is missing, although there are settings of ${plan.complete.join(', ')}: put it back`,
+    );
   checkEarlierFiles(folder, plan);
   if (plan.complete.length > 0 && (fresh.length > 0 || request.renews)) readAuthority(folder);
   return plan;

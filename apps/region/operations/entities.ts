@@ -281,7 +281,8 @@ function textDifferences(
   const differences = Object.entries(stateVectors).map(([name, base64]) => {
     const { policy, isRemoved } = type.fields.get(name) ?? {};
     if (policy === undefined || isRemoved) throw rejection('unknown_field', name, unknownField(type, name));
-    if (policy.name !== 'text') throw rejection('invalid_request', name, `${type.name}.${name} is not a text field.`);
+    if (policy.name !== 'text')
+      throw rejection('invalid_request', name, `${type.name}.${name} is not a text field.`);
     const { content } = (fields.get(name) ?? policy.initial()) as TextState;
     const stateVector = decodeBase64(base64);
     const difference = stateVector && content.differenceFrom(stateVector);

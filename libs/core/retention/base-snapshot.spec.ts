@@ -20,7 +20,9 @@ describe('the base snapshot of a deleted entity', () => {
   const snapshot = { state, known: state.seen, untilMillis: 1 };
 
   it('is not outdated after a revision', () => {
-    expect(decodeBaseSnapshot(revised, encodeBaseSnapshot(before, snapshot)).state.isOutdated).toBeUndefined();
+    expect(
+      decodeBaseSnapshot(revised, encodeBaseSnapshot(before, snapshot)).state.isOutdated,
+    ).toBeUndefined();
   });
 
   it('has the same bytes after a revision, because regions compact at different times', () => {

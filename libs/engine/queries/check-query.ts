@@ -81,7 +81,8 @@ function checkRange(
 
 /** A value of the wrong type would match nothing, and the empty page would hide the mistake. */
 function checkKey(type: EntityType, field: IndexedField, key: Json, path: string): Json {
-  if (!isStorable(key)) throw invalid('invalid_value', path, 'The string contains U+0000 or a lone surrogate.');
+  if (!isStorable(key))
+    throw invalid('invalid_value', path, 'The string contains U+0000 or a lone surrogate.');
   if (field.shape === 'elements' && typeof key === 'object' && key !== null)
     throw invalid('invalid_value', path, `Name one element of the set '${field.name}'.`);
   const expected = keyTypeOf(type, field);
