@@ -9,7 +9,6 @@ import {
 } from '@atoll/test/properties/bounded-counter-histories.js';
 import { hasDuplicates, inRandomOrder, randomBelow } from '@atoll/test/properties/entity-histories.js';
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
-import { propertyRuns } from '@atoll/test/scenario-size.js';
 import type { EntityState } from '../../entity/entity-state.js';
 import type { DeleteRule, EntityType } from '../../entity/entity-type.js';
 import type { Event } from '../../events/event.js';
@@ -25,7 +24,8 @@ const kinds: readonly (readonly [string, CounterBounds, DeleteRule, number | und
   ['an overdraft (-5 to 3)', { min: -5, max: 3 }, 'delete-wins', undefined],
 ];
 
-const runs = propertyRuns(1_000);
+/** Also in the short size: fewer runs can miss the rarest situation that the first test requires. */
+const runs = 1_000;
 
 /** INV-12: the value is within its bounds, and no balance is negative. */
 function checkBounds(policy: BoundedCounterPolicy, state: EntityState): void {

@@ -269,9 +269,9 @@ test('INV-4: updates that a faulty region accepted converge in any order', () =>
       expectConvergence(result.events, seed);
       forged += result.forged;
     }),
-    { numRuns: 0.4 * runs },
+    { numRuns: 400 },
   );
-  expect(forged).toBeGreaterThan(0.4 * runs);
+  expect(forged).toBeGreaterThan(400);
 });
 
 const pair = { client: fc.nat(2), other: fc.nat(2) };
