@@ -17,6 +17,11 @@ const steps = [
   { name: 'lint', args: [tool('eslint', 'bin', 'eslint.js'), '.', '--max-warnings=0'] },
   { name: 'types', args: [compiler, '-b', '--pretty', 'false'] },
   {
+    // `nest build` compiles the libraries with the options of the region.
+    name: 'types for Nest',
+    args: [compiler, '-p', 'tsconfig.nest.json', '--noEmit', '--tsBuildInfoFile', cache('nest.tsbuildinfo')],
+  },
+  {
     name: 'folder rules',
     args: [
       tool('dependency-cruiser', 'bin', 'dependency-cruiser.mjs'),

@@ -78,7 +78,13 @@ async function runInstance(queue) {
     {
       ...config,
       // The cache on disk knows a module by the text of its file, which a mutant does not change.
-      test: { testTimeout: fileMillisMax, maxWorkers: 1, isolate: false, fsModuleCache: false },
+      test: {
+        testTimeout: fileMillisMax,
+        hookTimeout: fileMillisMax,
+        maxWorkers: 1,
+        isolate: false,
+        fsModuleCache: false,
+      },
       plugins: [{ name: 'mutant', enforce: 'pre', load: (path) => mutated.get(path) }],
     },
   );

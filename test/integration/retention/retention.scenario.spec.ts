@@ -20,7 +20,7 @@ import type shop from './shop.js';
 import { grownTables, measureTables } from './table-sizes.js';
 import { historyDays } from './with-history.js';
 
-const millisMax = 3_600_000;
+const millisMax = sized({ short: 600_000, full: 3_600_000 });
 const schema = compiledModule('integration/retention/shop.js');
 const ids = Array.from({ length: 300 }, (_, index) => `${index}`);
 const tea = { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } } as const;
