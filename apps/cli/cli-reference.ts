@@ -47,7 +47,7 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 | ${exitCodes.usage} | wrong arguments |
 | ${exitCodes.unreachable} | a region does not respond or is partitioned from others, or too few regions respond |
 | ${exitCodes.rejected} | rejected: a precondition does not hold |
-| ${exitCodes.notConverged} | not complete yet: retry the command later |
+| ${exitCodes.notConverged} | not complete yet: run the command again later |
 
 \`import\` ends with ${exitCodes.failedCheck} if [lines were rejected](../guides/moving-in-and-out.md), and \`undo\` if [something was skipped or left](../guides/point-in-time.md#undo).
 

@@ -145,7 +145,7 @@ it('a drill fails with the name of the number that is higher than expected', asy
   expect(passed).toBe(false);
   expect(failures).toEqual([
     expect.stringMatching(
-      /^99 % within: expected at most 0 ms, measured [1-9][\d.]* m?s, exceeded in "eu is (partitioned|back)"/,
+      /^99% within: expected at most 0 ms, measured [1-9][\d.]* m?s, exceeded in "eu is (partitioned|back)"/,
     ),
   ]);
 });

@@ -71,7 +71,7 @@ const featuresFor: Partial<Record<(typeof commonSituations)[number], readonly Fe
   'database bootstrapped': ['retention', 'destruction'],
 };
 
-/** A situation that one in four suitable runs reaches is missed by 40 such runs with a probability of 0.001%. */
+/** For all missing situations together. 40 runs miss a situation that one in four reaches with a probability of 0.001%. */
 const extraRunsMax = 40;
 
 /** With fewer seeds, these may be missing by chance. */

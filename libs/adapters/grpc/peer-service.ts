@@ -127,7 +127,7 @@ export interface PeerServer {
   close(): void;
 }
 
-/** Starts a server with only the peer service, for tests and benchmarks. @throws Error when the address cannot be bound */
+/** Starts a server with only the peer service, for tests. @throws Error when the address cannot be bound */
 export async function startPeerServer(address: string, options: PeerServiceOptions): Promise<PeerServer> {
   const interceptors = [createCallGuard(new Map([[peerServiceName, peerRules(options)]]))];
   const server = new Server({ ...peerServerOptions, interceptors });

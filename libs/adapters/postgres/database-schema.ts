@@ -369,7 +369,7 @@ create table atoll.bootstrap_snapshot (
 `;
 
 /**
- * Parses a stored value. `jsonb` refuses U+0000 and lone surrogates, which a custom policy can return, so they become U+FFFD.
+ * Parses a stored value. `jsonb` rejects U+0000 and lone surrogates, which a custom policy can return, so they become U+FFFD.
  * Canonical JSON escapes no other surrogates. The body is bound now: a reader cannot redirect it with a `search_path`.
  */
 const parseValue = String.raw`

@@ -82,7 +82,7 @@ describe('the numbers of a drill', () => {
     );
     expect(checks.map(({ passed }) => passed)).toEqual([true, false, false]);
     expect(checks.slice(1).map(describeFailure)).toEqual([
-      '99 % within: expected at most 300 ms, measured 412 ms',
+      '99% within: expected at most 300 ms, measured 412 ms',
       'lost writes: expected at most 0, not measured',
     ]);
   });

@@ -103,7 +103,7 @@ ${numbers(step, operations)}</section>
 function numbers(all: Measured, operations: Readonly<Record<string, Measured>>): string {
   const rows = Object.entries(operations);
   return table(
-    ['', 'time to recover', '99 % within', 'failed', 'stale reads'],
+    ['', 'time to recover', '99% within', 'failed', 'stale reads'],
     [...rows, ...(rows.length === 1 ? [] : [['all requests', all] as const])].map(([operation, measured]) => [
       operation,
       ...cellsOf(measured),

@@ -85,7 +85,7 @@ type Values = Readonly<Partial<Record<keyof Expectations, number | undefined>>>;
 /** How the numbers are called in reports. */
 const numberNames = {
   failedRequests: 'failed requests',
-  p99Millis: '99 % within',
+  p99Millis: '99% within',
   longestPauseMillis: 'time to recover',
   staleReads: 'stale reads',
   nonLinearizable: 'not linearizable',

@@ -50,7 +50,7 @@ function isUnapplied(seq: string): string {
     select from atoll.unapplied_event as one where (one.shard, one.actor, one.seq) = (cursor.shard, cursor.actor, ${seq}) offset 0)`;
 }
 
-/** Bytes of a key before its sort key: see `group_key` in the migrations. */
+/** Bytes of a key before its sort key: see `group_key` in `database-schema.ts`. */
 const groupKeyBytes = 20;
 
 /** The columns before `place`. Only the first row has them; each further row is an entity. */
