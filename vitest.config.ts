@@ -19,9 +19,11 @@ const shared = {
 };
 
 const never = ['**/node_modules/**', '**/dist/**', 'test/conventions/planted/**'];
-/** Integration tests that run alone: they start many processes, or no request may time out while a region fails. */
-const needsBothCores = [
-  'test/integration/{drill,drills,four-processes,load-balancer,region-faults}.*.spec.ts',
+/** Integration tests that mostly wait. Two of them run at once, each worker with its own stack. Heavier files gain nothing from that, and time out. */
+const lightFiles = [
+  'test/integration/{causal-chain,deployment,doctor,index-build,invalid-requests,malformed-messages,start-region,surface}.it.spec.ts',
+  'test/integration/histories/linearizability.it.spec.ts',
+  'test/integration/retention/*.spec.ts',
 ];
 /** The tests of the API often wait for timers, so two workers leave a third of two cores idle. */
 const unitWorkers = 3;
@@ -122,19 +124,19 @@ export default defineConfig({
         workers: 4,
         globalSetup: './test/integration/global-setup.ts',
       }),
-      // These files mostly wait for processes. Each worker has its own stack, whose servers it may stop.
+      // These files need both cores.
       project('integration', {
         include: ['test/integration/**/*.spec.ts'],
-        exclude: needsBothCores,
-        timeoutMillis: seconds(120),
-        globalSetup: './test/integration/global-setup.ts',
-        // The full size limits durations.
-        workers: process.env.ATOLL_SCENARIOS === 'full' ? 1 : 2,
-      }),
-      project('serial', {
-        include: needsBothCores,
+        exclude: lightFiles,
         timeoutMillis: seconds(120),
         workers: 1,
+        globalSetup: './test/integration/global-setup.ts',
+      }),
+      project('integration-light', {
+        include: lightFiles,
+        timeoutMillis: seconds(120),
+        // The full size limits durations.
+        workers: process.env.ATOLL_SCENARIOS === 'full' ? 1 : 2,
         globalSetup: './test/integration/global-setup.ts',
       }),
       project('packages', {

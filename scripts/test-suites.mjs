@@ -9,10 +9,10 @@ const suites = [
   { name: 'unit', projects: ['unit', 'properties', 'memory', 'conventions'], inNpmTest: /./ },
   { name: 'simulation', projects: ['simulation'], inNpmTest: /(?<!\.scenario)\.spec\.ts$/ },
   { name: 'adapters', projects: ['adapters'], inNpmTest: /^(libs\/adapters|apps\/region\/grpc)\// },
-  { name: 'integration', projects: ['integration'] },
+  { name: 'integration-light', projects: ['integration-light'] },
   {
-    name: 'serial',
-    projects: ['serial'],
+    name: 'integration',
+    projects: ['integration'],
     inNpmTest: /\/(region-faults\.it|drill\.scenario)\.spec\.ts$/,
   },
   { name: 'packages', projects: ['packages'] },

@@ -26,7 +26,7 @@ describe('the test commands', () => {
 
   it('keep real servers in `npm test`', () => {
     expect(selectSuites('test', listed).map(({ name }) => name)).toEqual(
-      expect.arrayContaining(['adapters', 'serial', 'containers']),
+      expect.arrayContaining(['adapters', 'integration', 'containers']),
     );
   });
 });

@@ -7,7 +7,7 @@ const postgresSettings = { fsync: 'off' };
 
 /** The regions of an integration test use the ports and links of their stack, so each worker needs a stack. */
 function countStacks({ name, config, vitest }: TestProject): number {
-  if (name !== 'integration') return 1;
+  if (name !== 'integration-light') return 1;
   // In watch mode, a later run can have more files.
   return Math.min(config.maxWorkers, vitest.config.watch ? Infinity : vitest.state.getPaths().length);
 }
