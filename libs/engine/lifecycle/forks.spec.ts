@@ -103,7 +103,7 @@ async function rebuild(world: MemoryWorld, region: string): Promise<void> {
 }
 
 async function expectEqualRegions(world: MemoryWorld): Promise<void> {
-  await expect(world.converged()).resolves.toBeUndefined();
+  await world.converged();
   const entitiesIn = (region: string) =>
     new Map([...world.databases.get(region)!.entities].map(([key, { state }]) => [key, state]));
   for (const region of regions) {
@@ -176,6 +176,9 @@ it('discards an event of the lost branch whose context names the number of its o
     },
   });
   await followRunbook(world, 'us');
+  await world.clock.advance(20_000);
+  for (const region of regions)
+    expect(await world.run(world.region(region).quarantine(9)), region).toEqual([]);
   await expectEqualRegions(world);
   expect(await likesIn(world, 'us')).toBe(3);
   await rebuild(world, 'eu');
